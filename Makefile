@@ -74,12 +74,12 @@ docs:
 	@sh scripts/setup dev
 	$(PYTHON_IN_VENV) docs/generate_status.py
 	$(PYTHON_IN_VENV) docs/generate_reference.py
-	$(PYTHON_IN_VENV) -m tests.world.adversaries
-	$(PYTHON_IN_VENV) -m tests.world.thieves
+	$(PYTHON_IN_VENV) -m tests.world.attacks.adversaries
+	$(PYTHON_IN_VENV) -m tests.world.attacks.thieves
 	@$(PYTHON_IN_VENV) -m pytest tests/docs --all-pages $(ARGS) \
-		tests/e2e/test_installed.py::test_every_example_of_the_readme_runs \
-		tests/e2e/test_go_sdk.py::test_the_readme_word_for_word \
-		tests/e2e/test_typescript.py::test_the_readme_word_for_word_with_the_packed_package
+		tests/e2e/clients/test_installed.py::test_every_example_of_the_readme_runs \
+		tests/e2e/clients/test_go_sdk.py::test_the_readme_word_for_word \
+		tests/e2e/clients/test_typescript.py::test_the_readme_word_for_word_with_the_packed_package
 
 site:
 	@sh scripts/setup site

@@ -11,9 +11,9 @@ import sys
 import time
 from pathlib import Path
 
-from tests.support.admissions import joined
+from tests.support.fakes.node_ports import node_ports
 from tests.support.job_town import Town
-from tests.support.node_ports import node_ports
+from tests.support.ledger.admissions import joined
 
 from quorate.adapters.storage.sqlite import SqliteStore
 from quorate.model.serialization.codec import encode

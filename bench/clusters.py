@@ -10,7 +10,7 @@ from pathlib import Path
 from _measure import Figure, alternating, report, sized
 
 sys.path.insert(0, str(Path(__file__).parents[1]))
-from tests.support.slurm_lab import Cluster, open_cluster
+from tests.support.machines.slurm_lab import Cluster, open_cluster
 
 ELEMENTS = sized(100, 2)
 FILES = {"small.py": "print(1)", "sim.py": "import random\nprint(sum(random.random() for _ in range(15_000_000)))"}

@@ -19,8 +19,8 @@ import quorate
 from quorate.model.job_parts.model_split import READABLE
 
 sys.path.insert(0, str(ROOT))
-from tests.support.hosts import bridged, lacking
-from tests.support.spread import await_providers, join
+from tests.support.machines.hosts import bridged, lacking
+from tests.support.machines.spread import await_providers, join
 
 PAIRS = sized(21)
 DELAY_MS = 20

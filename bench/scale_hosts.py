@@ -1,8 +1,8 @@
 """What does the same work cost among 60 real nodes, and among 20?
 
-One network of `tests/support/fleet.py` grows from the smaller size to the larger. It needs root and `wirefilter`.
-Half of the providers and one hub are then cut off three times while jobs go on.
-With `--released`, all nodes run release 0.5.0, without partitions. Each figure is also printed on standard error.
+One network of `tests/support/machines/fleet.py` grows from the smaller size to the larger. It needs root and
+`wirefilter`. Half of the providers and one hub are then cut off three times while jobs go on. With `--released`, all
+nodes run release 0.5.0, without partitions. Each figure is also printed on standard error.
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ from _network import processor_s
 
 sys.path.insert(0, str(ROOT))
 
-from tests.support.fleet import DELAY_MS, LOSS_PER_MILLE, Fleet, install_checkout, install_commit
-from tests.support.hosts import Host, bridged, lacking
+from tests.support.machines.fleet import DELAY_MS, LOSS_PER_MILLE, Fleet, install_checkout, install_commit
+from tests.support.machines.hosts import Host, bridged, lacking
 from tests.support.older_release import FIFTH
 
 FEW, MANY = sized(20, 6), sized(60, 8)

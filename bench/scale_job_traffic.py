@@ -8,7 +8,7 @@ from _measure import ROOT, Figure, report, sized
 
 sys.path.insert(0, str(ROOT))
 
-from tests.world.job_traffic import DRAWS, count_delays, measure_kib
+from tests.world.network.job_traffic import DRAWS, count_delays, measure_kib
 
 FEW = sized(20, 5)
 MANY = sized(60, 8)

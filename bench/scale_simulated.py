@@ -1,6 +1,6 @@
 """What does the same work cost among 10,000 simulated nodes, and among 1,000?
 
-`tests/world/growth.py` has the work, and `tests/world/shared_tables.py` says what the nodes share.
+`tests/world/network/growth.py` has the work, and `tests/world/simulation/shared_tables.py` says what the nodes share.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from _measure import ROOT, Figure, report, sized
 
 sys.path.insert(0, str(ROOT))
 
-from tests.world.growth import IDLE_S, JOBS, NEWCOMERS, REQUESTERS, Cost, measure_phases
+from tests.world.network.growth import IDLE_S, JOBS, NEWCOMERS, REQUESTERS, Cost, measure_phases
 
 FEW, MANY = sized(1_000, 100), sized(10_000, 200)
 METHOD = (

@@ -1,6 +1,6 @@
 """How soon do 250 members, which have only the transport, recover from a partition?
 
-`--members=N` selects another size. It needs root and the packages of `tests/support/hosts.py`.
+`--members=N` selects another size. It needs root and the packages of `tests/support/machines/hosts.py`.
 """
 
 from __future__ import annotations
@@ -13,9 +13,9 @@ from _measure import ROOT, Figure, report, sized
 
 sys.path.insert(0, str(ROOT))
 
-from tests.support.hosts import lacking
-from tests.support.transport_member import REQUESTER
-from tests.support.transport_mesh import MEMBERS_PER_PROCESS, formed_mesh
+from tests.support.machines.hosts import lacking
+from tests.support.transport.transport_member import REQUESTER
+from tests.support.transport.transport_mesh import MEMBERS_PER_PROCESS, formed_mesh
 
 PARTITION_S, RECOVERY_S_MAX = 30, 30
 MEMBERS_MIN = 8

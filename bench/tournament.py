@@ -1,8 +1,8 @@
 """Does any strategy earn more than honesty? `--protocol=12` plays under the rules of that protocol.
 
-`tests/world/tournament.py` has the strategies and the model of costs. In unchecked jobs, the price for an honest
-requester includes what idlers take from it. So a job that is cancelled early can look cheap beside it, and still pay
-the full price of its fuel.
+`tests/world/attacks/tournament.py` has the strategies and the model of costs. In unchecked jobs, the price for an
+honest requester includes what idlers take from it. So a job that is cancelled early can look cheap beside it, and still
+pay the full price of its fuel.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from _measure import ROOT, Figure, report, sized
 
 sys.path.insert(0, str(ROOT))
 
-from tests.world.tournament import (
+from tests.world.attacks.tournament import (
     CANCELLER,
     CRASHER,
     HONEST,

@@ -11,7 +11,7 @@ import asyncio
 
 import msgspec
 import wasmtime
-from tests.support.components import TEXT_AT, command
+from tests.support.programs.components import TEXT_AT, command
 
 from quorate.execute.engine import COMMAND
 from quorate.execute.pool.placement import PoolSettings

@@ -203,7 +203,7 @@ def prepare(*, takes_slow: bool) -> None:
     compileall.compile_dir(ROOT / "src", quiet=2)
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     if takes_slow:  # documents start networks by the command, and ask for a proof at once
-        testing = "from tests.support.network import pass_self_test_of_proofs as test; test()"
+        testing = "from tests.support.networks.network import pass_self_test_of_proofs as test; test()"
         subprocess.run([sys.executable, "-c", testing], check=False)
 
 

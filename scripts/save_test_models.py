@@ -1,7 +1,7 @@
 """Has the real libraries save tiny random models, and records the files and the libraries' outputs for the tests.
 
 Run `python -m scripts.save_test_models new` in an environment with torch and the newest sentence-transformers,
-transformers and timm. For `old`, install the releases that tests/support/saved_model_records/old.json lists.
+transformers and timm. For `old`, install the releases that tests/support/models/saved_model_records/old.json lists.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from tests.support.saved_models import PIXELS, QUESTION, RECORDS, SOUND, TEXTS, WHISPER_START, draw_tensor
+from tests.support.models.saved_models import PIXELS, QUESTION, RECORDS, SOUND, TEXTS, WHISPER_START, draw_tensor
 
 # The project's own environment lacks most of these, so the type checker must not look for them.
 torch = importlib.import_module("torch")

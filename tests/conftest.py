@@ -51,11 +51,11 @@ FRESH_SEED = os.environ.setdefault("QUORATE_SEED", str(random.SystemRandom().ran
 """Here, so that all processes of a run share it."""
 os.environ.setdefault("QUORATE_TEST_RUNTIMES", str(RuntimeStore().folder))
 os.environ["QUORATE_RUNTIMES"] = os.devnull
-"""A test sees the runtimes of this machine only if it asks for them: see `tests/support/runtimes.py`."""
+"""A test sees the runtimes of this machine only if it asks for them: see `tests/support/programs/runtimes.py`."""
 os.environ["QUORATE_NATIVE"] = "off"
 for origin in ("CRAN", "BIOCONDUCTOR", "GITHUB", "GITLAB", "BITBUCKET"):  # nothing listens there
     os.environ[f"QUORATE_{origin}_MIRROR"] = "http://127.0.0.1:1"
-"""Likewise the native lane: see `tests/support/native.py`."""
+"""Likewise the native lane: see `tests/support/programs/native.py`."""
 os.environ["QUORATE_BIOCONDA_MIRROR"] = "off"
 os.environ["QUORATE_DEBIAN_SNAPSHOT"] = "off"
 SOCKETS = tempfile.TemporaryDirectory(prefix="q-", dir="/tmp")

@@ -10,7 +10,7 @@ import tomllib
 from collections import Counter
 from pathlib import Path
 
-from tests.support.catalogue_models import converted
+from tests.support.models.catalogue_models import converted
 
 from quorate.products.clauses.cli.template_fields import proposed_template, proposed_values
 from quorate_models.chat import Chat

@@ -1,6 +1,6 @@
 //go:build live
 
-// These tests need a network. tests/e2e/test_go_sdk.py starts one, and names what they need in the environment.
+// These tests need a network. tests/e2e/clients/test_go_sdk.py starts one, and names what they need in the environment.
 package quorate
 
 import (

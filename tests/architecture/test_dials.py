@@ -119,7 +119,7 @@ import dataclasses
 from quorate.cli.main import main
 from quorate.receipt.verify import check
 from quorate.verify.methods import choose_proof
-from tests.world.world import play
+from tests.world.simulation.world import play
 
 async def story(world):
     job = await world.submit(dataclasses.replace(world.draft(b"abc", private=True), proof=choose_proof("pair")))

@@ -41,11 +41,13 @@ def test_every_part_has_its_place() -> None:
     assert sorted(path.stem for path in paths if not path.stem.startswith("_")) == sorted(mapped())
 
 
-def test_no_directory_of_the_source_is_too_large_to_survey() -> None:
-    files = [path for path in repository_files() if path.is_relative_to(SOURCE)]
-    entries = {entry for file in files for entry in (file, *file.parents) if SOURCE in entry.parent.parents}
+@pytest.mark.parametrize("top", [SOURCE, ROOT / "tests"], ids=name_of)
+def test_no_directory_is_too_large_to_survey(top) -> None:
+    # Released editions name the starter's files, and the others hold frozen bytes in one file for each case.
+    frozen = (SOURCE / "guest" / "starter", ROOT / "tests" / "vectors", *ROOT.glob("tests/releases/*/receipts"))
+    files = [path for path in repository_files() if top in path.parents and set(frozen).isdisjoint(path.parents)]
+    entries = {entry for file in files for entry in (file, *file.parents) if top in entry.parent.parents}
     sizes = Counter(entry.parent for entry in entries)
-    del sizes[SOURCE / "guest" / "starter"]  # released editions name its files
     assert {name_of(directory): size for directory, size in sizes.items() if size > 45} == {}
 
 

@@ -31,7 +31,7 @@ def test_it():
 """
 NEEDS_EVIDENCE = f"""import pathlib, sys
 sys.path.append({str(ROOT)!r})
-from tests.support import genuine_evidence
+from tests.support.verification import genuine_evidence
 genuine_evidence.FOLDER = pathlib.Path("absent")
 def test_it(): genuine_evidence.genuine("report")
 """

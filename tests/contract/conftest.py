@@ -1,5 +1,5 @@
 """Fixtures that the files on transports share."""
 
-from tests.support.mesh_fixtures import opened, processes
+from tests.support.transport.mesh_fixtures import opened, processes
 
 __all__ = ["opened", "processes"]

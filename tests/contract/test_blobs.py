@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 from blake3 import blake3
-from tests.support.buckets import S3Server, s3_server
-from tests.support.memory_blobs import MemoryBlobs
-from tests.support.memory_store import MemoryStore
-from tests.support.meshes import until
+from tests.support.fakes.buckets import S3Server, s3_server
+from tests.support.fakes.memory_blobs import MemoryBlobs
+from tests.support.fakes.memory_store import MemoryStore
+from tests.support.transport.meshes import until
 
 from quorate.adapters.blobs import BLOB_KIND, RANGE_BYTES_MAX, ROW_BLOB_BYTES_MAX, FileBlobs
 from quorate.adapters.copies.mirrored_blobs import CopiedBlobs

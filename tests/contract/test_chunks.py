@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from tests.world.disks import MemoryChunks
+from tests.world.simulation.disks import MemoryChunks
 
 from quorate.adapters.chunk_folder import ChunkFolder
 from quorate.crypto.digests import blob_digest

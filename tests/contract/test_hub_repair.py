@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.support.mesh_fixtures import Process
-from tests.support.meshes import HUBS, HubMesh, ZenohMesh, node, panic, started, until
+from tests.support.transport.mesh_fixtures import Process
+from tests.support.transport.meshes import HUBS, HubMesh, ZenohMesh, node, panic, started, until
 
 from quorate.adapters.transport import hubs, zenoh_session
 from quorate.adapters.transport.hubs import HubRoutes, SpokeRoutes

@@ -12,10 +12,10 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
-from tests.support.certificates import Network
-from tests.support.hosts import lacking
-from tests.support.meshes import HUBS, HubMesh, node, started, until
+from tests.support.machines.hosts import lacking
 from tests.support.ports import free_ports
+from tests.support.transport.certificates import Network
+from tests.support.transport.meshes import HUBS, HubMesh, node, started, until
 
 from quorate.adapters.transport import hub_dialer, hubs
 from quorate.adapters.transport.zenoh import ZenohTransport

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from tests.support.meshes import HUBS, HubMesh, ZenohMesh, node, started, until
+from tests.support.transport.meshes import HUBS, HubMesh, ZenohMesh, node, started, until
 
 from quorate.adapters.transport import mesh_base
 from quorate.adapters.transport.zenoh import ZenohTransport

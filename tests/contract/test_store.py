@@ -8,9 +8,9 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from tests.support.memory_store import MemoryStore
-from tests.world.disks import SyncedStore
-from tests.world.weather import FAIR
+from tests.support.fakes.memory_store import MemoryStore
+from tests.world.simulation.disks import SyncedStore
+from tests.world.simulation.weather import FAIR
 
 from quorate.adapters.storage import KEY_BYTES_MAX, KIND_CHARS_MAX, VALUE_BYTES_MAX
 from quorate.adapters.storage.sqlite import SqliteStore

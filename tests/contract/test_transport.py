@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
-from tests.support.meshes import (
+from tests.support.transport.meshes import (
     HUBS,
     HubMesh,
     Mesh,

@@ -14,9 +14,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.support.capture import shared_windows
-from tests.support.mesh_fixtures import Process
-from tests.support.meshes import (
+from tests.support.transport.capture import shared_windows
+from tests.support.transport.mesh_fixtures import Process
+from tests.support.transport.meshes import (
     HUBS,
     NETWORK_ID,
     HubMesh,

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 import zenoh
 from tests.contract.test_transport_changes import DIGEST, KEYS, PATIENCE, Opened, enter, spying
-from tests.support.capture import shared_windows
-from tests.support.meshes import ZenohMesh, node, started, until
+from tests.support.transport.capture import shared_windows
+from tests.support.transport.meshes import ZenohMesh, node, started, until
 
 from quorate.adapters.transport.session_options import peer_options
 from quorate.adapters.transport.zenoh import ZenohTransport

@@ -15,7 +15,7 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
-from tests.support.meshes import ZenohMesh, node, nodes, started, until
+from tests.support.transport.meshes import ZenohMesh, node, nodes, started, until
 
 from quorate.adapters.transport import direct_mesh
 from quorate.adapters.transport.zenoh import ZenohTransport

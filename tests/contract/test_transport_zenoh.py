@@ -15,11 +15,11 @@ from typing import Any
 
 import pytest
 import zenoh
-from tests.support import certificates
-from tests.support.capture import Recorder, Tee, read_wire_log, shared_windows
-from tests.support.certificates import lifetime
-from tests.support.mesh_fixtures import Process
-from tests.support.meshes import NETWORK_ID, Receiver, ZenohMesh, framed, node, own_software, started, until
+from tests.support.transport import certificates
+from tests.support.transport.capture import Recorder, Tee, read_wire_log, shared_windows
+from tests.support.transport.certificates import lifetime
+from tests.support.transport.mesh_fixtures import Process
+from tests.support.transport.meshes import NETWORK_ID, Receiver, ZenohMesh, framed, node, own_software, started, until
 
 from quorate.adapters.transport.blob_ranges import HEAD_BYTES
 from quorate.adapters.transport.key_names import Channel, KeyNames

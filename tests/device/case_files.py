@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 from blake3 import blake3
 from tests.support.bytecode_vectors.verifying import small_order
-from tests.support.vrf_prover import forge, prove, public_key, sign
+from tests.support.formats.vrf_prover import forge, prove, public_key, sign
 
 from quorate.crypto.edwards25519 import L, decode_canonical
 from quorate.crypto.vrf import verify_vrf

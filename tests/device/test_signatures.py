@@ -11,7 +11,7 @@ from nacl.exceptions import BadSignatureError
 from nacl.signing import SigningKey, VerifyKey
 from tests.device.engines import Engine
 from tests.support.bytecode_vectors.verifying import small_order
-from tests.support.vrf_prover import sign
+from tests.support.formats.vrf_prover import sign
 
 from quorate.crypto.edwards25519 import COFACTOR, L, P, decode_any
 from quorate.crypto.zip215 import verify_zip215

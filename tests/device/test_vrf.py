@@ -7,7 +7,7 @@ import random
 import pytest
 from tests.device.engines import Engine
 from tests.support.bytecode_vectors.verifying import small_order
-from tests.support.vrf_prover import forge, prove, public_key
+from tests.support.formats.vrf_prover import forge, prove, public_key
 
 from quorate.crypto.edwards25519 import L, decode_canonical
 from quorate.crypto.vrf import verify_vrf

@@ -7,7 +7,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from tests.support import contract_replay as replay
+from tests.support.bytecode import contract_replay as replay
 
 pytestmark = pytest.mark.slow
 

@@ -12,9 +12,9 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from cryptography.x509.verification import ExtensionPolicy, PolicyBuilder, Store, VerificationError
-from tests.support.genuine_evidence import H100, MILAN, TDX
 from tests.support.long_mode import FRESH, sample
-from tests.support.made_evidence import INTEL, NOW_MS, PAST_MS, PCK, PLATFORMS, Signer
+from tests.support.verification.genuine_evidence import H100, MILAN, TDX
+from tests.support.verification.made_evidence import INTEL, NOW_MS, PAST_MS, PCK, PLATFORMS, Signer
 
 from quorate.attestation import der
 from quorate.attestation.certificate_chains import LAST_MS, certificate_of, chain_of, check_revocations, fingerprint

@@ -12,9 +12,9 @@ from collections import Counter
 import msgspec
 import pytest
 from tests.differential.programs import requests
-from tests.support import random_contracts
+from tests.support.bytecode import random_contracts
+from tests.support.bytecode.wasm_contracts import engine
 from tests.support.long_mode import sample
-from tests.support.wasm_contracts import engine
 
 from quorate.execute.contract_wasm.from_bytecode.module import contract_module
 from quorate.execute.contracts.engines import CallRequest

@@ -10,9 +10,9 @@ from random import Random
 
 import pytest
 from msgspec.structs import replace
-from tests.support.genuine_evidence import SGX, TDX, THEN, Sample, day_ms
 from tests.support.long_mode import FRESH, sample
-from tests.support.made_evidence import (
+from tests.support.verification.genuine_evidence import SGX, TDX, THEN, Sample, day_ms
+from tests.support.verification.made_evidence import (
     INTEL,
     NOW_MS,
     PAST_MS,

@@ -5,9 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from tests.support import contract_replay as replay
+from tests.support.bytecode import contract_replay as replay
+from tests.support.bytecode.contract_programs import churn, request, seen_by
 from tests.support.bytecode_vectors.form import reference
-from tests.support.contract_programs import churn, request, seen_by
 
 from quorate.execute.contracts.engines import CallRequest
 from quorate.language.assembler import assemble

@@ -11,8 +11,8 @@ import os
 from collections import Counter
 
 import pytest
+from tests.support.bytecode.contract_programs import Seen, request, seen_by
 from tests.support.bytecode_vectors.form import reference
-from tests.support.contract_programs import Seen, request, seen_by
 from tests.support.long_mode import sample
 
 from quorate.execute.contracts.c_interpreter import MachineEngine

@@ -19,9 +19,9 @@ pytest.importorskip("numpy", reason="needs the extra [shares]")
 
 import numpy as np
 from tests.support.long_mode import sample
-from tests.support.random_programs import EXACT, ROUNDED, RandomProgram, for_mpyc, random_program
 from tests.support.repository import ROOT
-from tests.support.share_programs import by_three, operations_of
+from tests.support.shares.random_programs import EXACT, ROUNDED, RandomProgram, for_mpyc, random_program
+from tests.support.shares.share_programs import by_three, operations_of
 
 import quorate.shares as qs
 from quorate.errors import CouldOverflow
@@ -77,7 +77,7 @@ def test_random_plans_that_round_equal_numpy_to_the_stated_places() -> None:
 def test_a_sample_equals_mpyc() -> None:
     """MPyC reads the command line when it is imported, so it gets a process. It runs its protocols with one party."""
     seeds = list(range(sample(3, large=6)))
-    command = [sys.executable, "-m", "tests.support.random_programs", "--no-log"]
+    command = [sys.executable, "-m", "tests.support.shares.random_programs", "--no-log"]
     done = subprocess.run(command, input=json.dumps(seeds), cwd=ROOT, stdout=subprocess.PIPE, text=True, check=True)
     for made, expected in zip(map(for_mpyc, seeds), json.loads(done.stdout), strict=True):
         assert [array.tolist() for array in by_three(qs.program(made.function).trace(secrets_of(made)))] == expected

@@ -14,8 +14,8 @@ import msgspec
 import pytest
 from tests.support.long_mode import FRESH, LARGE, LONG
 from tests.support.proof_lab import SALT, TERMS, ask
-from tests.support.provable_programs import provable_call
 from tests.support.repository import ROOT
+from tests.support.verification.provable_programs import provable_call
 
 from quorate.errors import NotProvable, WrongArguments
 from quorate.execute.contracts.vectors import SELF_ID, SENDER, Json, request_of

@@ -12,7 +12,7 @@ from random import Random
 import msgspec
 import pytest
 from tests.differential.programs import requests
-from tests.support import random_contracts
+from tests.support.bytecode import random_contracts
 from tests.support.long_mode import sample
 
 from quorate.execute.contracts.engines import CallRequest

@@ -9,8 +9,8 @@ from collections.abc import Callable
 from types import ModuleType
 
 import pytest
+from tests.support.bytecode.contract_programs import churn
 from tests.support.bytecode_vectors.form import vectors
-from tests.support.contract_programs import churn
 from tests.support.repository import ROOT
 
 from quorate.errors import TooLarge, WrongArguments

@@ -7,9 +7,9 @@ import sys
 from itertools import product
 
 import pytest
-from tests.support.compilers import need_rust
-from tests.support.i32_modules import BINARY, EDGES, LOADS, STORES, UNARY, RandomModule, agreed, wasm
+from tests.support.bytecode.i32_modules import BINARY, EDGES, LOADS, STORES, UNARY, RandomModule, agreed, wasm
 from tests.support.long_mode import LONG, seeds
+from tests.support.programs.compilers import need_rust
 from tests.support.repository import ROOT
 
 from quorate.client.drafting.toolchains import rust_target

@@ -7,10 +7,19 @@ from itertools import product
 
 import pytest
 from blake3 import blake3
-from tests.support.compilers import need_rust
-from tests.support.i32_modules import RandomModule, agreed, run, wasm
+from tests.support.bytecode.i32_modules import RandomModule, agreed, run, wasm
+from tests.support.bytecode.wide_modules import (
+    BINARY,
+    EDGES,
+    LOADS,
+    STORES,
+    TESTS,
+    UNARY,
+    RandomWideModule,
+    large_module,
+)
 from tests.support.long_mode import LONG, seeds
-from tests.support.wide_modules import BINARY, EDGES, LOADS, STORES, TESTS, UNARY, RandomWideModule, large_module
+from tests.support.programs.compilers import need_rust
 
 from quorate.errors import MalformedModule
 from quorate.execute.contract_wasm.to_bytecode.contract import ModuleTranslation

@@ -9,8 +9,8 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
+from tests.support.networks.sites import homes
 from tests.support.repository import ROOT
-from tests.support.sites import homes
 
 from quorate.errors import NoNetwork
 from quorate.files.user_cache import cache_folder

@@ -29,12 +29,12 @@ from tests.support.documents import (
     run_document,
     run_python,
 )
-from tests.support.images import require_containers
 from tests.support.long_mode import FRESH, LARGE
-from tests.support.native import native_visible
 from tests.support.page_selection import is_due, record_result, select_pages, takes_turns, text_of_example
+from tests.support.programs.images import require_containers
+from tests.support.programs.native import native_visible
+from tests.support.programs.runtimes import runtimes_visible
 from tests.support.repository import ROOT, name_of, repository_files
-from tests.support.runtimes import runtimes_visible
 
 from quorate.execute.functions.added.names import names_one_model
 from quorate.execute.functions.catalogue import models_of
@@ -53,7 +53,7 @@ def runnable(path: Path) -> bool:
     if path.is_relative_to(ROOT / "sdk"):
         return False  # the tests of each SDK run its README, with the caches of its tools
     if path == FIRST_JOB:
-        return False  # `tests/e2e/test_installed.py` runs it, from the wheel
+        return False  # `tests/e2e/clients/test_installed.py` runs it, from the wheel
     if path in CONTINUATIONS:
         return False  # it runs with the page that it continues
     return any(block.kind in RUN_HERE for block in blocks(path.read_text(encoding="utf-8")))
@@ -82,7 +82,7 @@ def test_document(
     if re.search(r"^\$ .*--containers", pages, re.MULTILINE):
         require_containers()
     if ".onnx" in pages:
-        importlib.import_module("tests.support.onnx_models")  # skips without the extra
+        importlib.import_module("tests.support.models.onnx_models")  # skips without the extra
     monkeypatch.chdir(checkout)
     shown = [command.text for block in blocks(pages) if block.kind == "console" for command in commands(block)]
     added = re.findall(r"^quorate runtime add (\S+)", "\n".join(shown), re.MULTILINE)

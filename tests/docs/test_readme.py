@@ -12,8 +12,8 @@ from urllib.parse import urlsplit
 
 import pytest
 from tests.support.documents import Shell, blocks, commands, run_command
-from tests.support.images import require_containers
-from tests.support.native import native_visible
+from tests.support.programs.images import require_containers
+from tests.support.programs.native import native_visible
 from tests.support.repository import ROOT
 
 from quorate.cli.command_tree import app
@@ -90,7 +90,7 @@ def test_the_help_the_package_and_the_site_open_as_the_readme_does() -> None:
 @pytest.mark.usefixtures("environment")
 def test_the_examples_and_every_flow_run(checkout: Path) -> None:
     require_containers()
-    importlib.import_module("tests.support.onnx_models")  # skips without the extra
+    importlib.import_module("tests.support.models.onnx_models")  # skips without the extra
     examples = [command for block in blocks(README) if block.kind == "text" for command in commands(block)]
     with native_visible("python-small"), Shell(checkout, os.environ | {"QUORATE_GATEWAY_PORT": "0"}) as shell:
         for command in examples:

@@ -35,7 +35,7 @@ def test_the_variables_are_those_of_the_source() -> None:
 )
 def test_a_public_path_imports(path: str) -> None:
     if "onnx" in path:
-        importlib.import_module("tests.support.onnx_models")  # skips without the extra
+        importlib.import_module("tests.support.models.onnx_models")  # skips without the extra
     module = importlib.import_module(path)
     assert [name for name in generate_reference.public_names()[path] if not hasattr(module, name)] == []
 

@@ -10,7 +10,7 @@ import tempfile
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
-from tests.support.conda_archives import Member, build_conda
+from tests.support.programs.conda_archives import Member, build_conda
 
 from quorate.execute.native.jailed_local import prepare_conda
 

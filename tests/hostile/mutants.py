@@ -13,8 +13,8 @@ from random import Random
 import msgspec
 import pytest
 from tests.hostile.mutations import KINDS, Mutator
-from tests.world import cheats, liars
-from tests.world.world import World
+from tests.world.attacks import cheats, liars
+from tests.world.simulation.world import World
 
 from quorate.errors import QuorateError
 from quorate.messaging.batch_signatures import BatchSignatures

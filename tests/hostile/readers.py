@@ -9,9 +9,9 @@ from typing import NamedTuple
 
 from tests.hostile import conda_packages
 from tests.hostile.mutations import KINDS
-from tests.support.made_evidence import Gpu, Intel, Realm, Snp
 from tests.support.repository import ROOT
 from tests.support.value_types import samples
+from tests.support.verification.made_evidence import Gpu, Intel, Realm, Snp
 
 from quorate.attestation import families
 from quorate.attestation.policy import EvidencePolicy

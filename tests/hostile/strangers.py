@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from random import Random
 
 import msgspec
-from tests.world.world import World
+from tests.world.simulation.world import World
 
 from quorate.messaging.batch_signatures import BatchSignatures
 from quorate.messaging.envelopes import EnvelopeCodec, Outgoing

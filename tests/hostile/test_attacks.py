@@ -14,13 +14,13 @@ from typing import Any
 import msgspec
 import pytest
 from tests.hostile.strangers import Stranger
-from tests.support.seal_keys import SOME_SEAL_KEY
-from tests.world import cheats, liars
-from tests.world.computers import Computer
-from tests.world.genesis import Promise
-from tests.world.liars import Liar
-from tests.world.weather import FAIR, Weather
-from tests.world.world import World, play
+from tests.support.ledger.seal_keys import SOME_SEAL_KEY
+from tests.world.attacks import cheats, liars
+from tests.world.attacks.liars import Liar
+from tests.world.simulation.computers import Computer
+from tests.world.simulation.genesis import Promise
+from tests.world.simulation.weather import FAIR, Weather
+from tests.world.simulation.world import World, play
 
 from quorate.crypto import batch
 from quorate.crypto.batch import _stamp, leaf_digest

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 import wasmtime
-from tests.support import confined_contracts as confined
+from tests.support.bytecode import confined_contracts as confined
 
 from quorate.execute.contracts.c_interpreter import MODULE
 from quorate.language.opcodes import Trap

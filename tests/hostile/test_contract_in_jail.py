@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from tests.hostile.contract_probe import ends
-from tests.support.wasm_contracts import contract, engine
+from tests.support.bytecode.wasm_contracts import contract, engine
 
 from quorate.execute import worker_jail
 

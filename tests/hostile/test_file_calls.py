@@ -9,7 +9,7 @@ from contextlib import suppress
 
 import pytest
 from tests.support.long_mode import sample
-from tests.support.wasi_guest import ANSWER, BOTH, BUFFER, MEMORY_BYTES, ROOT, VECTOR, CallingGuest
+from tests.support.programs.wasi_guest import ANSWER, BOTH, BUFFER, MEMORY_BYTES, ROOT, VECTOR, CallingGuest
 
 from quorate.execute.engine import Limits
 from quorate.execute.wasm.wasi.abi import CALL_NEEDS, CALL_SIGNATURES, SOCKETS, CallRefused, Errno, Right

@@ -9,8 +9,8 @@ from random import Random
 import pytest
 from tests.hostile.mutations import KINDS, Mutator
 from tests.support.long_mode import seeds
-from tests.world import customers
-from tests.world.world import Habits, World, play
+from tests.world.simulation import customers
+from tests.world.simulation.world import Habits, World, play
 
 from quorate.api.products import ENDPOINTS
 from quorate.client.transport.connection import HttpAnswer

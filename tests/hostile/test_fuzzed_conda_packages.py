@@ -8,7 +8,7 @@ from random import Random
 import pytest
 from tests.hostile.conda_packages import ROOM_BYTES, STEM, confine, unpack_and_check
 from tests.hostile.mutations import damaged
-from tests.support.conda_archives import SUFFIXES, Member, build_conda, compress, make_json, pack_tar
+from tests.support.programs.conda_archives import SUFFIXES, Member, build_conda, compress, make_json, pack_tar
 
 pytestmark = pytest.mark.slow
 

@@ -11,7 +11,7 @@ import pytest
 from msgspec.structs import replace
 from tests.hostile.mutations import damaged
 from tests.support.long_mode import FRESH, sample
-from tests.support.made_evidence import ARK, ASK, PLATFORM_KEY, Gpu, Intel, Realm, Signer, Snp, item
+from tests.support.verification.made_evidence import ARK, ASK, PLATFORM_KEY, Gpu, Intel, Realm, Signer, Snp, item
 
 from quorate.attestation import der
 from quorate.attestation.cca import anchor_of

@@ -15,8 +15,8 @@ import msgspec
 import pytest
 from tests.hostile.mutations import Mutator
 from tests.support.long_mode import seeds
-from tests.world.weather import Weather
-from tests.world.world import Habits, World, play
+from tests.world.simulation.weather import Weather
+from tests.world.simulation.world import Habits, World, play
 
 from quorate.errors import MalformedBytes
 from quorate.ledger import invariants

@@ -12,9 +12,9 @@ from tests.hostile.mutants import WAY, Mutants, admit_mutants, unforeseen
 from tests.hostile.mutations import KINDS
 from tests.support.long_mode import seeds
 from tests.support.values import made
-from tests.world.holding import job_of, now_ms, operator
-from tests.world.test_asks import bought
-from tests.world.world import World, play
+from tests.world.market.holding import job_of, now_ms, operator
+from tests.world.market.test_asks import bought
+from tests.world.simulation.world import World, play
 
 from quorate.errors import QuorateError
 from quorate.model.serialization.codec import Value, type_tag

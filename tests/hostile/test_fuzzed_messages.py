@@ -11,7 +11,7 @@ from random import Random
 import pytest
 from tests.hostile.mutants import WAY, Mutants, admit_mutants, unforeseen
 from tests.support.long_mode import seeds
-from tests.world.world import Habits, World, play
+from tests.world.simulation.world import Habits, World, play
 
 pytestmark = pytest.mark.slow
 

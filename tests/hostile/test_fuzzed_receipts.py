@@ -15,7 +15,7 @@ import pytest
 from tests.hostile.mutants import resigned
 from tests.hostile.mutations import Mutator
 from tests.support.long_mode import seeds
-from tests.world.world import World, play
+from tests.world.simulation.world import World, play
 
 from quorate.crypto.signing import Identity, node_id
 from quorate.errors import OtherVersion, QuorateError

@@ -19,10 +19,10 @@ from tests.hostile.mutations import INTEGERS, Mutator
 from tests.products.shares.world.test_sessions import ROGUE, failed, honest_faults, meddle, paid_for, played
 from tests.products.shares.world.test_share_terms import gives_wrong_shares
 from tests.support.long_mode import seeds
-from tests.support.sessions import ATTEMPTS
-from tests.world.share_jobs import ANSWER, THREE, product
-from tests.world.test_admission import mutated
-from tests.world.world import World
+from tests.support.shares.sessions import ATTEMPTS
+from tests.world.network.test_admission import mutated
+from tests.world.products.share_jobs import ANSWER, THREE, product
+from tests.world.simulation.world import World
 
 from quorate.errors import SessionFailed
 from quorate.execute.parties.process import attempt

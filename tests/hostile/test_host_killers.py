@@ -12,7 +12,7 @@ import time
 
 import pytest
 import wasmtime
-from tests.support.pools import worker_pools
+from tests.support.programs.pools import worker_pools
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import TooLarge, UnsupportedMachine

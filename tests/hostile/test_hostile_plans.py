@@ -14,7 +14,7 @@ pytest.importorskip("numpy", reason="needs the extra [shares]")
 import numpy as np
 from msgspec.structs import replace
 from tests.support.long_mode import sample
-from tests.support.share_runs import ends_of, outputs_of, plan_of, signed
+from tests.support.shares.share_runs import ends_of, outputs_of, plan_of, signed
 
 from quorate.errors import BadPlan, CouldOverflow, InvalidField, MalformedBytes
 from quorate.model.job_parts.mpc_plan import OPERATIONS, STEPS_MAX, Plan, PlanConstant, PlanInput, PlanStep

@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 from tests.support.long_mode import sample
-from tests.world.witnesses import CAST, Insured, until
-from tests.world.world import World, play
+from tests.world.products.witnesses import CAST, Insured, until
+from tests.world.simulation.world import World, play
 
 from quorate.api import routes
 from quorate.errors import QuorateError

@@ -10,7 +10,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from tests.support.native import native_visible, run_native
+from tests.support.programs.native import native_visible, run_native
 
 from quorate.client.formatting.run_endings import program_error
 from quorate.client.local.local_run import LIMITS_MAX
@@ -193,7 +193,7 @@ def test_the_time_limit_ends_a_process_that_has_left_its_group(temporary):
 
 def test_nothing_outlives_a_killed_client(temporary):
     script = f"open('/a', 'w')\n{SPINS}"
-    source = f"from tests.support.native import run_native; run_native({script!r})"
+    source = f"from tests.support.programs.native import run_native; run_native({script!r})"
     with native_visible(), subprocess.Popen([sys.executable, "-c", source]) as client:
         try:
             wait_until(lambda: list(temporary.glob("*/tree/a")))

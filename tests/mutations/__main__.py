@@ -26,7 +26,7 @@ from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.support.environments import environment as new_environment
+from tests.support.programs.environments import environment as new_environment
 from tests.support.repository import ROOT, name_of, repository_files
 
 from quorate.execute.determinism.pinning import locate_shim

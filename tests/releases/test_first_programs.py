@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from tests.support.commands import is_refused, quorate
-from tests.support.network import Network, running
+from tests.support.networks.network import Network, running
 from tests.support.repository import ROOT
 from tests.support.values import made
 

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 from tests.support.commands import is_refused, quorate
-from tests.support.sites import answer, homes
+from tests.support.networks.sites import answer, homes
 from tests.support.terminal import cli_for
 
 from quorate import __version__, connect

@@ -11,7 +11,7 @@ from typing import Any
 
 import cbor2
 import pytest
-from tests.support.frozen_receipts import RELEASE, verified
+from tests.support.verification.frozen_receipts import RELEASE, verified
 
 from quorate.model.protocols import NEWEST
 from quorate.products.clauses.audit.export import ANCHOR, GENESIS

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 from tests.releases.frozen_files import RELEASES, list_releases
-from tests.support.frozen_receipts import RELEASE, changed_verdicts
 from tests.support.local_evm import local_evm
 from tests.support.repository import ROOT
+from tests.support.verification.frozen_receipts import RELEASE, changed_verdicts
 
 from quorate.execute.kinds import KINDS
 from quorate.model.sentences.frozen_sentences import OPTION_SENTENCES, SENTENCES
@@ -42,7 +42,7 @@ def test_every_verdict_stands(release: str, tmp_path: Path) -> None:
 
 
 def test_every_verdict_stands_if_all_other_english_is_reworded(tmp_path: Path) -> None:
-    command = [sys.executable, "-m", "tests.support.reworded", tmp_path]
+    command = [sys.executable, "-m", "tests.support.verification.reworded", tmp_path]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=600)
     assert done.returncode == 0, done.stderr
     found = json.loads(done.stdout)

@@ -15,10 +15,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.e2e.test_source_packages import forget
+from tests.e2e.runtimes.test_source_packages import forget
 from tests.releases.frozen_homes import lost, unpack, without
-from tests.support.native import native_visible
-from tests.support.r_repositories import serve_repositories
+from tests.support.fakes.r_repositories import serve_repositories
+from tests.support.programs.native import native_visible
 from tests.support.terminal import cli_for
 
 from quorate.bundle.format import decode_recipe

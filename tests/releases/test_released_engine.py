@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from tests.support.runtimes import runtime_pool
+from tests.support.programs.runtimes import runtime_pool
 
 from quorate.execute.engine import RELEASED_ENGINE, UNRELEASED
 from quorate.execute.pool.placement import PoolSettings

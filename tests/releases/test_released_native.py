@@ -15,8 +15,8 @@ from typing import Any
 
 import msgspec
 import pytest
-from tests.support.native import STORE, native_visible
-from tests.support.runtimes import needs_runtime, runtime_pool
+from tests.support.programs.native import STORE, native_visible
+from tests.support.programs.runtimes import needs_runtime, runtime_pool
 
 import quorate
 from quorate.crypto.digests import blob_digest

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 from tests.releases.frozen_files import RELEASES, list_releases, read_json
 from tests.releases.frozen_homes import unpack
-from tests.support.native import native_visible
-from tests.support.projects import Author, keep_records_in, list_skipped, read_bundle
+from tests.support.programs.native import native_visible
+from tests.support.programs.projects import Author, keep_records_in, list_skipped, read_bundle
 
 from quorate.client.drafting import native_packing
 from quorate.execute.native.editions import EDITIONS, NEWEST_EDITION, Edition, require_edition

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from tests.support.runtimes import copy_runtime, needs_runtime, runtime_pool
+from tests.support.programs.runtimes import copy_runtime, needs_runtime, runtime_pool
 
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.crypto.digests import blob_digest

@@ -12,11 +12,11 @@ from typing import Any
 
 import pytest
 from tests.releases.frozen_homes import Commands, commands_in, lost, move_to_free_ports, shifted_clock, unpack
+from tests.support.bytecode.contract_replay import need
 from tests.support.commands import quorate
-from tests.support.contract_replay import need
-from tests.support.guests import REVERSE
-from tests.support.network import until
-from tests.support.sites import COMMAND_S, homes, unused_address
+from tests.support.networks.network import until
+from tests.support.networks.sites import COMMAND_S, homes, unused_address
+from tests.support.programs.guests import REVERSE
 
 from quorate import __version__
 from quorate.home.home_format import TODAY, format_of

@@ -13,9 +13,9 @@ from tests.releases.frozen_files import list_releases
 from tests.releases.surface import commands, names, replay, routes
 from tests.releases.surface.compare import RELEASES, contradicted, frozen, lost
 from tests.releases.surface.forks import forked_quorate
-from tests.support.cometbft import require_engine
+from tests.support.ledger.cometbft import require_engine
 from tests.support.long_mode import LARGE
-from tests.support.native import native_visible
+from tests.support.programs.native import native_visible
 from tests.support.repository import ROOT
 
 from quorate.api.graphql.schema import schema_text

@@ -28,13 +28,13 @@ from tests.releases.frozen_homes import (
     unpack,
     without,
 )
-from tests.support.book import read_book
-from tests.support.cometbft import require_engine
-from tests.support.contract_replay import need
-from tests.support.native import STORE, native_visible
-from tests.support.network import until
-from tests.support.runtimes import runtimes_visible
-from tests.support.sites import COMMAND_S, answer, homes, unused_address
+from tests.support.bytecode.contract_replay import need
+from tests.support.ledger.book import read_book
+from tests.support.ledger.cometbft import require_engine
+from tests.support.networks.network import until
+from tests.support.networks.sites import COMMAND_S, answer, homes, unused_address
+from tests.support.programs.native import STORE, native_visible
+from tests.support.programs.runtimes import runtimes_visible
 
 from quorate.execute.functions.added.names import find_model
 from quorate.execute.functions.catalogue import converted_folder

@@ -43,7 +43,7 @@ def test_no_field_was_removed_or_retyped_and_none_added_without_its_protocol(rel
 def test_the_kinds_tiers_and_methods_are_those_that_each_release_can_check() -> None:
     """A further one must be refused while an earlier protocol is in force, by a rule of `model/protocols.py`. Only then
     does an earlier release call its receipts OtherVersion. List it here apart from these, with a test of that rule."""
-    assert RULES[9].later_kinds == ("native", "pinned_container")  # tests/world/test_split_votes.py tries the rule
+    assert RULES[9].later_kinds == ("native", "pinned_container")  # tests/world/jobs/test_split_votes.py tries the rule
     assert sorted(kind.word for kind in KINDS if RULES[9].allows(kind.word)) == [
         "bytecode",
         "bytecode",

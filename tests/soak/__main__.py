@@ -1,6 +1,6 @@
 """Run voted jobs and a service on real nodes of two releases, while members and hubs sleep, die, slow down and move.
 
-It needs root, tinyproxy and the packages of `tests/support/hosts.py`. All traffic stays in its own namespaces.
+It needs root, tinyproxy and the packages of `tests/support/machines/hosts.py`. All traffic stays in its own namespaces.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ from tests.soak.memory import SAMPLE_S, Memory
 from tests.soak.panics import list_harmful_panics
 from tests.soak.schedule import REST_S, Fault, Round, draw_schedule
 from tests.soak.workload import LOG, SERVICE, Workload
-from tests.support.fleet import FOUNDERS_NODES, Fleet, install_checkout, install_commit, read_node_id
-from tests.support.host_faults import asleep, slowed, swap_address
-from tests.support.hosts import Host, Lan
-from tests.support.network import cpu_s
+from tests.support.machines.fleet import FOUNDERS_NODES, Fleet, install_checkout, install_commit, read_node_id
+from tests.support.machines.host_faults import asleep, slowed, swap_address
+from tests.support.machines.hosts import Host, Lan
+from tests.support.machines.proxies import lacking_proxy, put_behind_proxy
+from tests.support.machines.spread import PATIENCE_S, private
+from tests.support.networks.network import cpu_s
 from tests.support.older_release import FIFTH
-from tests.support.proxies import lacking_proxy, put_behind_proxy
-from tests.support.spread import PATIENCE_S, private
 
 import quorate
 

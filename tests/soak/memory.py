@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from statistics import median
 
-from tests.support.hosts import Host
+from tests.support.machines.hosts import Host
 
 SAMPLE_S = 10
 JUDGED_LIFE_S = 480

@@ -9,9 +9,9 @@ from collections import Counter
 from collections.abc import Callable
 from typing import TypeVar
 
-from tests.support.book import Book, read_book
-from tests.support.hosts import Host
-from tests.support.spread import PATIENCE_S, ends_well, private
+from tests.support.ledger.book import Book, read_book
+from tests.support.machines.hosts import Host
+from tests.support.machines.spread import PATIENCE_S, ends_well, private
 
 import quorate
 from quorate import Quorate

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Generator, Iterator
 
 import pytest
-from tests.support.network import WINDOWS, Network, running
+from tests.support.networks.network import WINDOWS, Network, running
 
 from quorate import Quorate
 from quorate.home.processes import ENTRY

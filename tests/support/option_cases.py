@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import NoReturn
 
 import pytest
-from tests.support.images import entry, layer
+from tests.support.programs.images import entry, layer
 from tests.support.repository import ROOT
 
 from quorate.api.error_codes import exit_code
@@ -130,7 +130,7 @@ def _prepare_directory(folder: Path, name: str) -> None:
     if name.startswith("run saved"):
         Path("quorate.toml").write_text('program = "script.py"\n')
     if "model.onnx" in COMMANDS[name]:
-        from tests.support.split_models import example
+        from tests.support.models.split_models import example
 
         model = example("sounds")
         shutil.copy(model, "model.onnx")

@@ -6,9 +6,9 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
-from tests.support.handlers import ECHO, BoxedHandler, make_box, open_api
+from tests.support.fakes.handlers import ECHO, BoxedHandler, make_box, open_api
 from tests.support.job_town import Town
-from tests.support.receipt_forge import Forge, usual_receipts
+from tests.support.verification.receipt_forge import Forge, usual_receipts
 
 from quorate import Job
 from quorate.client.client import Client, aconnect

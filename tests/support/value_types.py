@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 from msgspec import inspect
-from tests.support.byte_surgery import canonical
+from tests.support.formats.byte_surgery import canonical
 
 import quorate
 from quorate.crypto.signing import Identity

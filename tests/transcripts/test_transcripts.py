@@ -7,9 +7,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
-from tests.world.transcript import Transcript
-from tests.world.weather import Weather
-from tests.world.world import World, play
+from tests.world.simulation.transcript import Transcript
+from tests.world.simulation.weather import Weather
+from tests.world.simulation.world import World, play
 
 pytestmark = pytest.mark.slow
 

@@ -1,4 +1,4 @@
-"""The example models, natively. `tests/e2e/test_node_credentials.py` runs them in the Python runtime."""
+"""The example models, natively. `tests/e2e/networks/test_node_credentials.py` runs them in the Python runtime."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import sys
 from typing import Any
 
 import pytest
-from tests.support.example_models import MODELS, NAMES
+from tests.support.models.example_models import MODELS, NAMES
 
 MISTAKES = {
     "runoff": ("surface[cell] *= 1 - drains", "surface[cell] *= 1 - drains / 2"),

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 
 import msgspec
 import pytest
-from tests.world.clock import START_MS
-from tests.world.genesis import LIMITS, Promise
-from tests.world.town import Cast, Town
-from tests.world.weather import FAIR
+from tests.world.simulation.clock import START_MS
+from tests.world.simulation.genesis import LIMITS, Promise
+from tests.world.simulation.town import Cast, Town
+from tests.world.simulation.weather import FAIR
 
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder

@@ -14,9 +14,9 @@ from typing import Any, NamedTuple
 import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
-from tests.world.clock import START_MS
-from tests.world.weather import Weather
-from tests.world.world import World, play
+from tests.world.simulation.clock import START_MS
+from tests.world.simulation.weather import Weather
+from tests.world.simulation.world import World, play
 
 from quorate.crypto.wrapping import SealKey
 from quorate.jobs.requester.state import JobState

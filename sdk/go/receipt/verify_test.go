@@ -61,7 +61,7 @@ func TestOnlyAJobThatUsedAnEngineNamesIt(t *testing.T) {
 func TestAProvedJobIsNotJudged(t *testing.T) {
 	path := os.Getenv("QUORATE_PROVED_RECEIPT")
 	if path == "" {
-		t.Skip("tests/e2e/test_go_sdk.py makes the receipt")
+		t.Skip("tests/e2e/clients/test_go_sdk.py makes the receipt")
 	}
 	proved := must.Get(FromJSON(must.Get(os.ReadFile(path))))
 	report := Verify(proved, Pins{Network: crypto.ValueDigest(proved.Genesis)})
@@ -107,7 +107,7 @@ func TestOtherHistoriesVersionsAndFiles(t *testing.T) {
 func TestReceiptsOfARealNetwork(t *testing.T) {
 	folder := os.Getenv("QUORATE_RECEIPTS")
 	if folder == "" {
-		t.Skip("tests/e2e/test_lab_recovery.py makes the receipts")
+		t.Skip("tests/e2e/networks/test_lab_recovery.py makes the receipts")
 	}
 	pins := Pins{Network: must.Get(values.ParseDigest(os.Getenv("NETWORK")))}
 	for _, file := range must.Get(os.ReadDir(folder)) {

@@ -1,4 +1,4 @@
-// Gives what the checker of bundles says about the cases of tests/e2e/test_verify_page.py.
+// Gives what the checker of bundles says about the cases of tests/e2e/publishing/test_verify_page.py.
 import { findBundles } from "../dist/bundle/archives.js";
 import { readStored } from "../dist/bundle/contents.js";
 import { decodeRecipe, sha256Of } from "../dist/bundle/format.js";

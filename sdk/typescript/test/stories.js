@@ -1,4 +1,4 @@
-// Stories for a real network. tests/e2e/test_typescript.py starts it, and gives each story what it needs.
+// Stories for a real network. tests/e2e/clients/test_typescript.py starts it, and gives each story what it needs.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import * as quorate from "quorate";

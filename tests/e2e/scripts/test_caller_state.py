@@ -9,9 +9,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from tests.support.native import native_visible
-from tests.support.runtimes import runtimes_visible
-from tests.support.scripts import write
+from tests.support.programs.native import native_visible
+from tests.support.programs.runtimes import runtimes_visible
+from tests.support.programs.scripts import write
 
 import quorate
 from quorate.client.functions import decorator

@@ -1,7 +1,7 @@
 """A shell script may enter the project's environment, and a run tells which modules the user's code has missed."""
 
 import pytest
-from tests.support.scripts import run_script, write
+from tests.support.programs.scripts import run_script, write
 
 pytestmark = pytest.mark.slow
 

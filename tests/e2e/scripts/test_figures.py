@@ -3,7 +3,7 @@
 import struct
 
 import pytest
-from tests.support.scripts import run_script, write
+from tests.support.programs.scripts import run_script, write
 
 pytestmark = pytest.mark.slow
 

@@ -7,8 +7,8 @@ import sys
 import pytest
 from tests.e2e.scripts.test_notebooks import notebook_of
 from tests.e2e.scripts.test_python_versions import VERSIONS
-from tests.support.native_steps import run_steps
-from tests.support.scripts import run_script, write
+from tests.support.programs.native_steps import run_steps
+from tests.support.programs.scripts import run_script, write
 
 pytestmark = pytest.mark.slow
 

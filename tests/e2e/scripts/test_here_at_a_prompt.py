@@ -12,8 +12,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.support.network import children, until
-from tests.support.runtimes import runtimes_visible
+from tests.support.networks.network import children, until
+from tests.support.programs.runtimes import runtimes_visible
 
 from quorate.home.processes import warm_processes
 

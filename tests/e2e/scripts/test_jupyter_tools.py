@@ -4,10 +4,10 @@ import json
 from types import SimpleNamespace
 
 import pytest
-from tests.support import scripts
-from tests.support.emulated import emulated
 from tests.support.long_mode import LARGE
-from tests.support.native import native_visible
+from tests.support.programs import scripts
+from tests.support.programs.emulated import emulated
+from tests.support.programs.native import native_visible
 
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.records.run_record_check import RunRecord

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 from tests.support.commands import quorate
-from tests.support.native import native_visible
-from tests.support.scripts import write
+from tests.support.programs.native import native_visible
+from tests.support.programs.scripts import write
 
 from quorate.api.error_codes import exit_code
 from quorate.cli.main import main

@@ -5,8 +5,8 @@ import subprocess
 import sys
 
 import pytest
-from tests.support.runtimes import runtimes_visible
-from tests.support.scripts import output_of, run_script, write
+from tests.support.programs.runtimes import runtimes_visible
+from tests.support.programs.scripts import output_of, run_script, write
 
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.errors import BadScript, InvalidField

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 from tests.support.commands import quorate
-from tests.support.runtimes import runtimes_visible
-from tests.support.scripts import run_script, write
+from tests.support.programs.runtimes import runtimes_visible
+from tests.support.programs.scripts import run_script, write
 
 from quorate.cli.jobs.streamed_output import OutputStreamer
 from quorate.client.drafting.request_to_job import RunRequest, builder_of

@@ -5,8 +5,8 @@ from __future__ import annotations
 import socket
 
 import pytest
-from tests.e2e.test_r_and_make_steps import last_line, lock, run_r
-from tests.support.native_steps import record_of, run_steps
+from tests.e2e.publishing.test_r_and_make_steps import last_line, lock, run_r
+from tests.support.programs.native_steps import record_of, run_steps
 
 pytestmark = pytest.mark.slow
 

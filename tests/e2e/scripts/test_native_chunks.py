@@ -1,8 +1,8 @@
 """A native chunk runs each call in a fork. Here a call is a piece of code, whose variable `value` comes back."""
 
 import pytest
-from tests.support.native import native_visible
-from tests.support.scripts import run_request, write
+from tests.support.programs.native import native_visible
+from tests.support.programs.scripts import run_request, write
 
 from quorate.client.drafting.request_to_job import RunRequest, python_runnable
 from quorate.client.results.chunk_ends import runs_of_chunk

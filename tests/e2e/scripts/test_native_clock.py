@@ -1,7 +1,7 @@
 """Scripts that use the clock to tell results apart, and scripts that ask for secret random numbers."""
 
 import pytest
-from tests.support.scripts import run_script, write
+from tests.support.programs.scripts import run_script, write
 
 from quorate.client.records.run_record_check import RunRecord
 

@@ -10,8 +10,8 @@ from tests.e2e.scripts.test_local_time import STANDARD, plain
 from tests.e2e.scripts.test_lookups import HERE, recorded
 from tests.e2e.scripts.test_notebooks import ran
 from tests.e2e.scripts.test_pools import SCRIPTS, printed
-from tests.support.native import native_visible
-from tests.support.scripts import output_of, run_request, run_script, write
+from tests.support.programs.native import native_visible
+from tests.support.programs.scripts import output_of, run_request, run_script, write
 
 import quorate
 from quorate.client.drafting.request_to_job import RunRequest, python_runnable

@@ -7,8 +7,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from tests.support.runtimes import runtimes_visible
-from tests.support.scripts import output_of, write
+from tests.support.programs.runtimes import runtimes_visible
+from tests.support.programs.scripts import output_of, write
 
 import quorate
 from quorate.errors import InvalidField, UnsentFiles

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 from tests.support.commands import quorate as command
-from tests.support.download_server import serving
-from tests.support.native import native_visible
-from tests.support.native_steps import record_of, run_steps
-from tests.support.runtimes import needs_runtime, runtimes_visible
+from tests.support.fakes.download_server import serving
+from tests.support.programs.native import native_visible
+from tests.support.programs.native_steps import record_of, run_steps
+from tests.support.programs.runtimes import needs_runtime, runtimes_visible
 
 import quorate
 from quorate.errors import UnsentFiles

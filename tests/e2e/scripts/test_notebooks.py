@@ -6,8 +6,8 @@ import json
 import nbformat
 import pytest
 from nbformat.v4 import new_code_cell, new_markdown_cell, new_notebook
-from tests.support.scripts import run_script, write
-from tests.support.wheels import wheel
+from tests.support.programs.scripts import run_script, write
+from tests.support.programs.wheels import wheel
 
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.errors import UserError

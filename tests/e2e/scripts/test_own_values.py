@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
-from tests.support.runtimes import runtimes_visible
-from tests.support.scripts import write
+from tests.support.programs.runtimes import runtimes_visible
+from tests.support.programs.scripts import write
 
 import quorate
 from quorate.client.functions.argument_classes import OwnClasses, require_returnable

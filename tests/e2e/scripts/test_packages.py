@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from tests.support.scripts import output_of, write
-from tests.support.wheels import install
+from tests.support.programs.scripts import output_of, write
+from tests.support.programs.wheels import install
 
 from quorate.errors import MissingPackage
 

@@ -2,7 +2,7 @@
 
 import pytest
 from tests.e2e.scripts.test_native_starter import native
-from tests.support.scripts import output_of
+from tests.support.programs.scripts import output_of
 
 pytestmark = pytest.mark.slow
 

@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from tests.support.scripts import output_of, run_script, write
+from tests.support.programs.scripts import output_of, run_script, write
 
 from quorate.scripts.languages.python.unsupported_calls import advice_for
 

@@ -5,7 +5,7 @@ import subprocess
 import sys
 
 import pytest
-from tests.support.scripts import output_of, run_script, write
+from tests.support.programs.scripts import output_of, run_script, write
 
 pytestmark = pytest.mark.slow
 

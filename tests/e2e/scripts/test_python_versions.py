@@ -5,8 +5,8 @@ import os
 
 import pytest
 from tests.e2e.scripts.test_notebooks import notebook_of
-from tests.support.native import native_visible
-from tests.support.scripts import run_script, write
+from tests.support.programs.native import native_visible
+from tests.support.programs.scripts import run_script, write
 
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.records.run_record_check import RunRecord

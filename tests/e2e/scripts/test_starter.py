@@ -3,7 +3,7 @@
 import os
 
 import pytest
-from tests.support.scripts import output_of, run_script, write
+from tests.support.programs.scripts import output_of, run_script, write
 
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 

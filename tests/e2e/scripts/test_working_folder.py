@@ -4,7 +4,7 @@ import os
 from pathlib import Path
 
 import pytest
-from tests.support.scripts import output_of, run_script, write
+from tests.support.programs.scripts import output_of, run_script, write
 
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.records.run_record_check import RunRecord

@@ -17,7 +17,7 @@ from tests.releases.makers.workplace import (
     write_files,
     write_json,
 )
-from tests.support.r_repositories import serve_repositories
+from tests.support.fakes.r_repositories import serve_repositories
 
 TIME_ZONE = "Europe/Oslo"
 STUDY = """\

@@ -23,7 +23,7 @@ from tests.releases.makers.workplace import (
     until,
     write_archive,
 )
-from tests.support.tiny_encoder import write_encoder
+from tests.support.models.tiny_encoder import write_encoder
 
 from quorate.adapters.consensus.cometbft.process import find_engine
 from quorate.execute.native.store import NativeStore

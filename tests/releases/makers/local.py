@@ -23,7 +23,7 @@ from tests.releases.makers.workplace import (
     until,
     write_files,
 )
-from tests.support.apps import COUNTER
+from tests.support.fakes.apps import COUNTER
 from tests.support.repository import ROOT
 
 POLICY = """policy = "house"

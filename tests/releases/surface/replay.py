@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.support.documents import Shell
-from tests.support.runtimes import SHELF
+from tests.support.programs.runtimes import SHELF
 
 PRELUDE = """\
 GET() { curl --silent --fail --noproxy '*' --unix-socket "$QUORATE_HOME/node/door.sock" "http://localhost$1"; }

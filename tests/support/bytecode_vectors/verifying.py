@@ -7,7 +7,7 @@ import json
 from tests.support.bytecode_vectors.computing import LEAST, MOST
 from tests.support.bytecode_vectors.form import FOLDER, Case, Json
 from tests.support.bytecode_vectors.probes import Probe
-from tests.support.vrf_prover import forge, prove, public_key, sign
+from tests.support.formats.vrf_prover import forge, prove, public_key, sign
 
 from quorate.crypto.edwards25519 import L, P, decode_any, decode_canonical
 from quorate.language.assembler import assemble

@@ -8,8 +8,8 @@ from random import Random
 from typing import Any, Final
 
 from msgspec.structs import replace
+from tests.support.bytecode.random_contracts import EDGES, MEMORY, PURE, FunctionWriter
 from tests.support.proof_lab import Case
-from tests.support.random_contracts import EDGES, MEMORY, PURE, FunctionWriter
 from tests.support.stark.second.field import P
 from tests.support.stark.second.reading import Region
 

@@ -1,4 +1,4 @@
-"""The parts of the CometBFT adapter that need no engine. tests/e2e/test_cometbft.py runs the real one."""
+"""The parts of the CometBFT adapter that need no engine. tests/e2e/networks/test_cometbft.py runs the real one."""
 
 from __future__ import annotations
 

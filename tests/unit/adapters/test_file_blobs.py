@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 from blake3 import blake3
-from tests.support.memory_store import MemoryStore
+from tests.support.fakes.memory_store import MemoryStore
 
 from quorate.adapters import blob_folder
 from quorate.adapters.blobs import ROW_BLOB_BYTES_MAX, FileBlobs

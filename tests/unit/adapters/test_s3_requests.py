@@ -6,7 +6,7 @@ import subprocess
 import sys
 
 import pytest
-from tests.support.buckets import s3_server
+from tests.support.fakes.buckets import s3_server
 
 from quorate.adapters.copies.s3 import Bucket
 from quorate.errors import InvalidField

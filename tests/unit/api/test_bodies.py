@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from starlette.types import Message
-from tests.support.handlers import BoxedHandler
+from tests.support.fakes.handlers import BoxedHandler
 
 from quorate.adapters.blobs import FileBlobs
 from quorate.api import routes

@@ -1,5 +1,5 @@
 """The API over HTTP: statuses, problems, limits, the socket. The desk behind it is a boxed network
-(tests/support/handlers.py)."""
+(tests/support/fakes/handlers.py)."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from typing import Any
 import httpx2
 import msgspec
 import pytest
-from tests.support.handlers import BoxedHandler
+from tests.support.fakes.handlers import BoxedHandler
 
 from quorate.api.products import ENDPOINTS
 from quorate.api.rest import serve

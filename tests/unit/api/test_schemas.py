@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 import pytest
-from tests.support.handlers import NOW, BoxedHandler
+from tests.support.fakes.handlers import NOW, BoxedHandler
 
 from quorate.api.openapi import document
 from quorate.client.draft import Draft

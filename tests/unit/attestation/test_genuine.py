@@ -9,7 +9,8 @@ from typing import Any
 
 import pytest
 from msgspec.structs import replace
-from tests.support.genuine_evidence import (
+from tests.support.long_mode import FRESH, sample
+from tests.support.verification.genuine_evidence import (
     CCA,
     FOLDER,
     H100,
@@ -25,7 +26,6 @@ from tests.support.genuine_evidence import (
     day_ms,
     genuine,
 )
-from tests.support.long_mode import FRESH, sample
 
 from quorate import errors
 from quorate.attestation import nvidia

@@ -7,8 +7,8 @@ from typing import Any, get_args
 
 import pytest
 from msgspec.structs import replace
-from tests.support.made_evidence import MEASUREMENT, NOW_MS
 from tests.support.repository import ROOT
+from tests.support.verification.made_evidence import MEASUREMENT, NOW_MS
 
 from quorate import errors
 from quorate.attestation.binding import ReportBinding

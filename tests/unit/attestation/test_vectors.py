@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from tests.support import evidence_vectors
+from tests.support.verification import evidence_vectors
 
 
 @pytest.mark.slow

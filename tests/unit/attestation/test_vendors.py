@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from cryptography import x509
 from msgspec.structs import replace
-from tests.support.made_evidence import (
+from tests.support.verification.made_evidence import (
     ARK,
     ASK,
     CHIP,

@@ -11,7 +11,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from tests.support.hosts import lacking
+from tests.support.machines.hosts import lacking
 from tests.support.repository import ROOT
 
 BENCH = ROOT / "bench"

@@ -7,8 +7,17 @@ import zipfile
 from pathlib import Path
 
 import pytest
-from tests.support.bundle_specimens import AUTHOR, NETWORK, Unseekable, cited, content_of, files_of, packed, relisted
 from tests.support.terminal import cli_for
+from tests.support.verification.bundle_specimens import (
+    AUTHOR,
+    NETWORK,
+    Unseekable,
+    cited,
+    content_of,
+    files_of,
+    packed,
+    relisted,
+)
 
 import quorate
 from quorate.bundle import archives, command

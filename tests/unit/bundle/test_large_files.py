@@ -5,7 +5,8 @@ from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
-from tests.support.bundle_specimens import (
+from tests.support.terminal import cli_for
+from tests.support.verification.bundle_specimens import (
     FROZEN,
     LARGE_FILES,
     LARGE_NETWORK,
@@ -13,7 +14,6 @@ from tests.support.bundle_specimens import (
     packed,
     relisted,
 )
-from tests.support.terminal import cli_for
 
 from quorate.bundle import command
 from quorate.bundle.format import InputFile, OutputFile, RecipeLimits, sha256_of

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from tests.support.bundle_specimens import files_of, forged, packed, ssh_fields, with_withheld_output
-from tests.support.scripts import write
+from tests.support.programs.scripts import write
+from tests.support.verification.bundle_specimens import files_of, forged, packed, ssh_fields, with_withheld_output
 
 from quorate.bundle import archives
 from quorate.bundle.format import RunOutcome, sha256_of

@@ -12,8 +12,8 @@ from random import Random
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from tests.support.bundle_specimens import KEY, cited, files_of, packed
 from tests.support.terminal import cli_for
+from tests.support.verification.bundle_specimens import KEY, cited, files_of, packed
 
 from quorate.bundle.ssh_signatures import verify_ssh_signature
 from quorate.bundle.trusted_keys import parse_key_file

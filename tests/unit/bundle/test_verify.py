@@ -14,7 +14,9 @@ from msgspec.structs import replace
 from securesystemslib.dsse import Envelope
 from securesystemslib.exceptions import VerificationError
 from securesystemslib.signer import SSlibKey
-from tests.support.bundle_specimens import (
+from tests.support.long_mode import FRESH, sample
+from tests.support.terminal import cli_for
+from tests.support.verification.bundle_specimens import (
     AUTHOR,
     FROZEN,
     NETWORK,
@@ -29,8 +31,6 @@ from tests.support.bundle_specimens import (
     step,
     with_longer_stream,
 )
-from tests.support.long_mode import FRESH, sample
-from tests.support.terminal import cli_for
 
 from quorate.bundle import listing, receipts
 from quorate.bundle.format import SIGNATURES

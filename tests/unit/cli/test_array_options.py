@@ -1,7 +1,7 @@
 """No two elements of an array share a directory, and no old result becomes an element."""
 
 import pytest
-from tests.support.scripts import write
+from tests.support.programs.scripts import write
 
 from quorate.cli.options.array_options import parse_array
 from quorate.errors import InvalidField, UserError

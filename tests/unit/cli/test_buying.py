@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 from tests.support.job_drafts import draft_of
-from tests.world.guests import PROGRAM
+from tests.world.simulation.guests import PROGRAM
 
 from quorate.cli.options.job_options import JobOptions
 from quorate.client.draft import Draft

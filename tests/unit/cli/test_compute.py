@@ -12,9 +12,9 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from tests.support.handlers import ECHO, NOW, BoxedHandler, open_api
-from tests.support.meshes import until
+from tests.support.fakes.handlers import ECHO, NOW, BoxedHandler, open_api
 from tests.support.terminal import Done, beside, cli_for
+from tests.support.transport.meshes import until
 
 from quorate.cli.terminal import foreground
 from quorate.client.formatting.run_endings import AT_THE_CAP, program_error

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
-from tests.support.cometbft import require_engine
-from tests.support.sites import homes, unused_address
+from tests.support.ledger.cometbft import require_engine
+from tests.support.networks.sites import homes, unused_address
 
 from quorate.cli.doctor.command import cometbft_facts
 from quorate.errors import AlreadyJoined, InvalidField, NoNetwork

@@ -8,7 +8,7 @@ from pathlib import Path
 from unittest.mock import AsyncMock, Mock
 
 import pytest
-from tests.support.sites import homes, unused_address
+from tests.support.networks.sites import homes, unused_address
 from tests.support.terminal import Cli, cli_for
 
 from quorate.cli.terminal import foreground

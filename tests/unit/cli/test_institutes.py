@@ -10,7 +10,7 @@ from unittest.mock import Mock
 
 import pytest
 from msgspec.structs import replace
-from tests.support.sites import homes, unused_address
+from tests.support.networks.sites import homes, unused_address
 from tests.support.terminal import Cli, cli_for
 
 from quorate.api import endpoints

@@ -11,7 +11,7 @@ from unittest.mock import Mock
 
 import pytest
 from msgspec.structs import replace
-from tests.support.sites import unused_address
+from tests.support.networks.sites import unused_address
 
 from quorate.adapters.consensus.cometbft import engine
 from quorate.adapters.consensus.cometbft.files import EngineFiles

@@ -14,9 +14,9 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from tests.support.fake_machines import DATA, FakeMachines
+from tests.support.machines.fake_machines import DATA, FakeMachines
+from tests.support.machines.ssh_lab import write_program
 from tests.support.repository import SOURCE
-from tests.support.ssh_lab import write_program
 
 from quorate import errors
 from quorate.api.error_codes import TABLE

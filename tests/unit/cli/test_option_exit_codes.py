@@ -8,8 +8,8 @@ from random import Random
 
 import pytest
 from tests.support.long_mode import FRESH, LARGE
-from tests.support.native import native_visible
 from tests.support.option_cases import COMMANDS, list_options, stopping_before_jobs, try_option
+from tests.support.programs.native import native_visible
 
 from quorate.cli.options.modes import HELP_PAGES
 from quorate.cli.options.option_checks import list_honoured

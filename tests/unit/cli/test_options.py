@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.support.handlers import ECHO
+from tests.support.fakes.handlers import ECHO
 from tests.support.job_drafts import draft_of
-from tests.support.linked_guests import SUM_OF_SQUARES
+from tests.support.programs.linked_guests import SUM_OF_SQUARES
 
 from quorate.cli.command_tree import app
 from quorate.cli.options.job_options import JobOptions, per_mille

@@ -13,7 +13,7 @@ from types import SimpleNamespace
 
 import msgspec
 import pytest
-from tests.support.scripts import write
+from tests.support.programs.scripts import write
 from tests.support.terminal import cli_for
 
 from quorate.cli.jobs import bundle_making, project_run

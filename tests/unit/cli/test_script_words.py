@@ -4,7 +4,7 @@ import re
 import shlex
 
 import pytest
-from tests.support.scripts import write
+from tests.support.programs.scripts import write
 
 from quorate.cli.command_tree import OPTIONS
 from quorate.cli.jobs import compute

@@ -7,8 +7,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from tests.support import guests
 from tests.support.job_drafts import draft_of
+from tests.support.programs import guests
 
 from quorate.cli.jobs.run_summary import FewNotes, files_parts, limit_matters, sent_line
 from quorate.cli.options.job_options import JobOptions

@@ -8,10 +8,10 @@ import sys
 from pathlib import Path
 
 import pytest
-from tests.support import genuine_evidence as files
-from tests.support.genuine_evidence import THEN, Sample, genuine
-from tests.support.made_evidence import MEASUREMENT, NOW_MS
 from tests.support.terminal import Cli, cli_for
+from tests.support.verification import genuine_evidence as files
+from tests.support.verification.genuine_evidence import THEN, Sample, genuine
+from tests.support.verification.made_evidence import MEASUREMENT, NOW_MS
 
 import quorate
 from quorate import errors

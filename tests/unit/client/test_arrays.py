@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 import pytest
-from tests.support.handlers import ECHO, BoxedHandler, open_api
+from tests.support.fakes.handlers import ECHO, BoxedHandler, open_api
 from tests.support.job_drafts import draft_of
 from tests.support.terminal import Done, beside, cli_for
 from tests.support.values import made

@@ -7,8 +7,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from tests.support.handlers import ECHO
-from tests.support.linked_guests import ADD, MULTIPLY, SQUARE, SUM_OF_SQUARES, TALLY, Linked, made
+from tests.support.fakes.handlers import ECHO
+from tests.support.programs.linked_guests import ADD, MULTIPLY, SQUARE, SUM_OF_SQUARES, TALLY, Linked, made
 
 import quorate
 from quorate import Job, ResourceLimits

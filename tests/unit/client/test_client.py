@@ -7,8 +7,8 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from tests.support.handlers import ECHO, BoxedHandler, Draw, open_api
-from tests.support.linked_guests import SUM_OF_SQUARES
+from tests.support.fakes.handlers import ECHO, BoxedHandler, Draw, open_api
+from tests.support.programs.linked_guests import SUM_OF_SQUARES
 
 from quorate import Job
 from quorate.client.blocking import connect

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.support.data_sets import PEEK, noise, sealed_set
+from tests.support.programs.data_sets import PEEK, noise, sealed_set
 
 from quorate.client.data.data_files import open_source
 from quorate.client.draft import Draft

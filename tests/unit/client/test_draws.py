@@ -10,8 +10,8 @@ from typing import Any
 
 import msgspec
 import pytest
-from tests.support.handlers import BoxedHandler, Draw, Party, make_box, together
-from tests.support.seal_keys import SOME_SEAL_KEY
+from tests.support.fakes.handlers import BoxedHandler, Draw, Party, make_box, together
+from tests.support.ledger.seal_keys import SOME_SEAL_KEY
 
 from quorate.client.checks.draw_verifier import DrawVerifier
 from quorate.client.client import Client

@@ -5,7 +5,7 @@ from __future__ import annotations
 from types import SimpleNamespace
 
 import pytest
-from tests.support.download_server import RATES, serving
+from tests.support.fakes.download_server import RATES, serving
 
 from quorate.client.drafting import http_fetch
 from quorate.client.drafting.http_fetch import fetch, is_public

@@ -16,12 +16,12 @@ from unittest.mock import patch
 import pytest
 from tests.support.commands import is_refused
 from tests.support.commands import quorate as command
-from tests.support.images import busybox_image, require_containers
 from tests.support.long_mode import sample
-from tests.support.network import children
+from tests.support.networks.network import children
+from tests.support.programs.images import busybox_image, require_containers
+from tests.support.programs.runtimes import needs_runtime, runtimes_visible
+from tests.support.programs.wheels import needing, wheel
 from tests.support.repository import ROOT
-from tests.support.runtimes import needs_runtime, runtimes_visible
-from tests.support.wheels import needing, wheel
 
 import quorate
 from quorate.client.drafting.defaults import AskedLimits

@@ -12,9 +12,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.support import onnx_models as made
 from tests.support.job_drafts import draft_of
-from tests.support.onnx_models import CLASSIFIER, ROW, np
+from tests.support.models import onnx_models as made
+from tests.support.models.onnx_models import CLASSIFIER, ROW, np
 
 from quorate import Job, ResourceLimits
 from quorate.cli.options.job_options import JobOptions

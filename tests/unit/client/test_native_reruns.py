@@ -7,7 +7,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from tests.support import guests
+from tests.support.programs import guests
 
 from quorate import Job
 from quorate.client.draft import Draft

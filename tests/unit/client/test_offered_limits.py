@@ -6,7 +6,7 @@ from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
-from tests.support import guests
+from tests.support.programs import guests
 
 from quorate import Job
 from quorate.client.draft import Draft

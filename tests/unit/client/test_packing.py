@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from tests.support.apps import COUNTER
+from tests.support.fakes.apps import COUNTER
 
 from quorate.errors import UserError
 from quorate.execute.runtimes.published import runtime_named

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from tests.support.guests import REVERSE
+from tests.support.programs.guests import REVERSE
 from tests.support.values import made
 
 from quorate import Job

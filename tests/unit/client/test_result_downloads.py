@@ -8,7 +8,7 @@ from pathlib import Path
 from threading import Event
 
 import pytest
-from tests.support.data_sets import noise
+from tests.support.programs.data_sets import noise
 
 from quorate.client.results.array_elements import Element, element_of
 from quorate.client.results.large_files import LargeContent, NodeSource

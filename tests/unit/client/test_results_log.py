@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 import pytest
-from tests.support.handlers import BoxedHandler
+from tests.support.fakes.handlers import BoxedHandler
 from tests.support.values import made
 
 from quorate.client.checks.draw_verifier import Drawn

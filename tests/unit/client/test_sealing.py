@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 import pytest
-from tests.support.handlers import BoxedHandler
+from tests.support.fakes.handlers import BoxedHandler
 
 from quorate.client.checks.draw_verifier import Drawn
 from quorate.client.draft import Draft

@@ -6,8 +6,8 @@ import dataclasses
 
 import msgspec
 import pytest
-from tests.support import guests
 from tests.support.job_town import Town
+from tests.support.programs import guests
 from tests.support.values import quorum, rerun
 
 from quorate import Job

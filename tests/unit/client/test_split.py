@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 from tests.support.commands import is_refused, quorate
-from tests.support.onnx_models import np
-from tests.support.split_models import LETTER, array, example
+from tests.support.models.onnx_models import np
+from tests.support.models.split_models import LETTER, array, example
 
 from quorate import Job, Split
 from quorate.client import gaussian_noise

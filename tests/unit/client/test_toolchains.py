@@ -4,7 +4,7 @@ import os
 import shutil
 
 import pytest
-from tests.support.compilers import need_go, need_rust
+from tests.support.programs.compilers import need_go, need_rust
 
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.drafting.toolchains import compile_module

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
-from tests.support import sealed_job
-from tests.support.handlers import BoxedHandler
+from tests.support.fakes.handlers import BoxedHandler
+from tests.support.formats import sealed_job
 
 from quorate.client.client import Client, aconnect
 from quorate.client.draft import Draft

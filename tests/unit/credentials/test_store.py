@@ -12,7 +12,7 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from tests.support.evidence_bundles import proved_by
+from tests.support.verification.evidence_bundles import proved_by
 
 from quorate.client.credentials.store import CredentialStore
 from quorate.credentials import dids, issue

@@ -15,7 +15,7 @@ from nacl.bindings import (
 from nacl.exceptions import BadSignatureError
 from nacl.signing import SigningKey, VerifyKey
 from tests.support.bytecode_vectors.verifying import small_order
-from tests.support.vrf_prover import forge, prove, public_key, sign
+from tests.support.formats.vrf_prover import forge, prove, public_key, sign
 
 from quorate.crypto import edwards25519 as curve
 from quorate.crypto.vrf import PROOF_BYTES, verify_vrf

@@ -6,7 +6,7 @@ import os
 from random import Random
 
 import pytest
-from tests.support.meshes import NETWORK_ID, identity, node
+from tests.support.transport.meshes import NETWORK_ID, identity, node
 
 from quorate.crypto.pair_keys import PairKeys
 from quorate.crypto.signing import Identity

@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM, ChaCha20Poly1305
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from tests.support.hpke_schedule import AES_256_GCM, HKDF_SHA256, KEM_X_WING, key_schedule, x_wing_combine
+from tests.support.formats.hpke_schedule import AES_256_GCM, HKDF_SHA256, KEM_X_WING, key_schedule, x_wing_combine
 
 from quorate.crypto.digests import digest, xof
 from quorate.crypto.wrapping import (

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from tests.support import guests
-from tests.support.dashboards import words
+from tests.support.networks.dashboards import words
+from tests.support.programs import guests
 
 from quorate.dashboard import charts
 from quorate.dashboard.jinja_pages import html_of

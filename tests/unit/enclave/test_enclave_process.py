@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 from tests.support.values import made
-from tests.world.enclaves import enclave_draft
+from tests.world.simulation.enclaves import enclave_draft
 
 from quorate.client.checks.draw_verifier import Drawn
 from quorate.client.keys.sealing import Parties, seal, wraps_of

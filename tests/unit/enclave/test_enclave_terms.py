@@ -11,8 +11,8 @@ import pytest
 from msgspec.structs import replace
 from tests.support.long_mode import sample
 from tests.support.values import made
-from tests.world.enclaves import enclave_draft
-from tests.world.genesis import Promise
+from tests.world.simulation.enclaves import enclave_draft
+from tests.world.simulation.genesis import Promise
 
 from quorate.attestation.simulated_chip import SimulatedChip
 from quorate.client.checks.draw_verifier import Drawn

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 from msgspec.structs import replace
-from tests.support.made_evidence import DATA, MEASUREMENT, NOW_MS, Snp
-from tests.support.mock_tsm import LAUNCHES, certificate_table, made_up_roots, mock_reader
-from tests.world.enclaves import hardware_draft
+from tests.support.verification.made_evidence import DATA, MEASUREMENT, NOW_MS, Snp
+from tests.support.verification.mock_tsm import LAUNCHES, certificate_table, made_up_roots, mock_reader
+from tests.world.simulation.enclaves import hardware_draft
 
 from quorate import Job, errors
 from quorate.attestation.families import verify

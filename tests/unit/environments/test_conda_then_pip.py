@@ -5,10 +5,10 @@ from __future__ import annotations
 import json
 
 import pytest
-from tests.support.listed_channel import record, write_channel
-from tests.support.locking import Locked, isolated_project  # noqa: F401
-from tests.support.scripts import write
-from tests.support.wheels import wheel
+from tests.support.fakes.listed_channel import record, write_channel
+from tests.support.programs.locking import Locked, isolated_project  # noqa: F401
+from tests.support.programs.scripts import write
+from tests.support.programs.wheels import wheel
 
 from quorate.environments.conda import locking
 from quorate.environments.conda.locking import lock_conda

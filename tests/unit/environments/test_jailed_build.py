@@ -5,7 +5,7 @@ from __future__ import annotations
 import zipfile
 
 import pytest
-from tests.support.native import native_visible
+from tests.support.programs.native import native_visible
 
 from quorate.environments.wheels.catalog import Catalog
 from quorate.environments.wheels.source_archives import SourceBuild, make_wheel, needs_of

@@ -8,9 +8,9 @@ import zipfile
 from pathlib import Path
 
 import pytest
-from tests.support.locking import Locked, hash_of, isolated_project  # noqa: F401
-from tests.support.scripted_server import reply, scripted_server
-from tests.support.wheels import wheel
+from tests.support.fakes.scripted_server import reply, scripted_server
+from tests.support.programs.locking import Locked, hash_of, isolated_project  # noqa: F401
+from tests.support.programs.wheels import wheel
 
 from quorate.environments.projects import uv_settings
 from quorate.environments.pure.wheels import Index, run_pip

@@ -7,10 +7,10 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from tests.support.locking import OLDER, OURS, Locked, isolated_project  # noqa: F401
-from tests.support.loopback_index import loopback_index
-from tests.support.scripts import write
-from tests.support.wheels import install, needing, wheel
+from tests.support.fakes.loopback_index import loopback_index
+from tests.support.programs.locking import OLDER, OURS, Locked, isolated_project  # noqa: F401
+from tests.support.programs.scripts import write
+from tests.support.programs.wheels import install, needing, wheel
 
 from quorate.environments.projects.known_packages import imported_on_demand
 from quorate.errors import InvalidField, MissingPackage, WorldError

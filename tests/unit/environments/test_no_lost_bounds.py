@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from tests.support.locking import OURS, Locked, isolated_project  # noqa: F401
-from tests.support.scripts import write
+from tests.support.programs.locking import OURS, Locked, isolated_project  # noqa: F401
+from tests.support.programs.scripts import write
 
 from quorate.environments.projects.project_files import ProjectFiles
 from quorate.environments.projects.unread_files import JobLanguages, describe_unread

@@ -6,9 +6,9 @@ import json
 from pathlib import Path
 
 import pytest
-from tests.support.locking import isolated_project  # noqa: F401
-from tests.support.scripts import write
-from tests.support.wheels import install, needing
+from tests.support.programs.locking import isolated_project  # noqa: F401
+from tests.support.programs.scripts import write
+from tests.support.programs.wheels import install, needing
 
 from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.drafting.request_to_job import RunRequest, builder_of

@@ -9,8 +9,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from tests.support.scripts import write
-from tests.support.wheels import SITE, install, needing, wheel
+from tests.support.programs.scripts import write
+from tests.support.programs.wheels import SITE, install, needing, wheel
 
 from quorate.environments.projects.project import nearest_project
 from quorate.errors import MissingPackage

@@ -17,9 +17,9 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
-from tests.support.locking import OLDER, OURS, Locked, hash_of, isolated_project  # noqa: F401
-from tests.support.scripts import write
-from tests.support.wheels import SITE, install, needing, wheel
+from tests.support.programs.locking import OLDER, OURS, Locked, hash_of, isolated_project  # noqa: F401
+from tests.support.programs.scripts import write
+from tests.support.programs.wheels import SITE, install, needing, wheel
 
 from quorate.environments.version_options import UnmetPin, suggest_earlier_date
 from quorate.environments.wheels import source_archives, yanked_files

@@ -5,9 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from tests.support.locking import Locked, isolated_project  # noqa: F401
-from tests.support.loopback_index import loopback_index
-from tests.support.wheels import needing
+from tests.support.fakes.loopback_index import loopback_index
+from tests.support.programs.locking import Locked, isolated_project  # noqa: F401
+from tests.support.programs.wheels import needing
 
 from quorate.errors import PolicyRefused
 from quorate.scripts.request import RunRequest

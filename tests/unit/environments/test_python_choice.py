@@ -7,9 +7,9 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
-from tests.support.locking import OLDER, Locked, isolated_project  # noqa: F401
-from tests.support.scripts import write
-from tests.support.wheels import install, needing, wheel
+from tests.support.programs.locking import OLDER, Locked, isolated_project  # noqa: F401
+from tests.support.programs.scripts import write
+from tests.support.programs.wheels import install, needing, wheel
 
 from quorate.environments.version_options import UnmetPin, VersionOptions
 from quorate.errors import BadScript, MissingPackage

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from packaging.requirements import Requirement
-from tests.support.scripts import write
+from tests.support.programs.scripts import write
 
 from quorate.environments.pure import sdists
 from quorate.environments.pure.package import Package

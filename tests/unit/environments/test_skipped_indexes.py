@@ -6,9 +6,9 @@ import os
 from pathlib import Path
 
 import pytest
-from tests.support.locking import Locked, isolated_project  # noqa: F401
-from tests.support.loopback_index import built, loopback_index
-from tests.support.scripted_server import reply, scripted_server
+from tests.support.fakes.loopback_index import built, loopback_index
+from tests.support.fakes.scripted_server import reply, scripted_server
+from tests.support.programs.locking import Locked, isolated_project  # noqa: F401
 
 from quorate.environments.projects import uv_settings
 from quorate.environments.pure.wheels import Index

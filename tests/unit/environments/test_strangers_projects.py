@@ -9,10 +9,10 @@ import tarfile
 from pathlib import Path
 
 import pytest
-from tests.support.locking import Locked, isolated_project  # noqa: F401
-from tests.support.loopback_index import loopback_index
-from tests.support.scripts import write
-from tests.support.wheels import needing
+from tests.support.fakes.loopback_index import loopback_index
+from tests.support.programs.locking import Locked, isolated_project  # noqa: F401
+from tests.support.programs.scripts import write
+from tests.support.programs.wheels import needing
 
 from quorate.environments.downloads import Downloads
 from quorate.environments.projects.lock_files import read_lock_file

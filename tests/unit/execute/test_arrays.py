@@ -4,8 +4,8 @@ import asyncio
 import time
 
 import pytest
-from tests.support.guests import MANY
-from tests.support.pools import worker_pools
+from tests.support.programs.guests import MANY
+from tests.support.programs.pools import worker_pools
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import InvalidField, WorldError

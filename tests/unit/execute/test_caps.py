@@ -7,8 +7,8 @@ import time
 from itertools import groupby
 
 import pytest
-from tests.support.pools import worker_pools
-from tests.support.wasi_guest import CallingGuest
+from tests.support.programs.pools import worker_pools
+from tests.support.programs.wasi_guest import CallingGuest
 from tests.unit.execute.test_pool import NEEDS_JAIL, SPIN, task
 
 from quorate.execute.engine import Limits

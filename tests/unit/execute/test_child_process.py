@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 import uvloop
-from tests.support.network import children, is_gone, until
+from tests.support.networks.network import children, is_gone, until
 
 from quorate.execute import frames
 from quorate.execute.child_process import ENVIRONMENT_DEFAULT, PYTHON, Channel, ChildProcess

@@ -1,7 +1,7 @@
 """Host and guest have their own code for the format of chunks."""
 
 import pytest
-from tests.support.apps import wasi_release
+from tests.support.fakes.apps import wasi_release
 
 from quorate.execute.engine import RunEnd
 from quorate.execute.runtimes import chunk_format

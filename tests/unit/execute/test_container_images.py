@@ -14,8 +14,8 @@ import tarfile
 from pathlib import Path
 
 import pytest
-from tests.support.images import Entry, entry, layer, link
 from tests.support.long_mode import sample
+from tests.support.programs.images import Entry, entry, layer, link
 
 from quorate.errors import DiskFull, TooLarge, UserError
 from quorate.execute.containers import archive

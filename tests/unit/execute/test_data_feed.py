@@ -8,8 +8,8 @@ from typing import Any
 
 import msgspec
 import pytest
-from tests.support.data_sets import PEEK, noise, peek, sealed_set
-from tests.support.pools import worker_pools
+from tests.support.programs.data_sets import PEEK, noise, peek, sealed_set
+from tests.support.programs.pools import worker_pools
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import BadSeal

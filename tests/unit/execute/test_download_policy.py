@@ -8,8 +8,8 @@ import subprocess
 from types import SimpleNamespace
 
 import pytest
-from tests.support.loopback_index import built, loopback_index
-from tests.support.scripted_server import reply, scripted_server
+from tests.support.fakes.loopback_index import built, loopback_index
+from tests.support.fakes.scripted_server import reply, scripted_server
 
 from quorate.client.drafting.http_fetch import fetch
 from quorate.environments.conda import channel

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from tests.support.native import native_visible
+from tests.support.programs.native import native_visible
 
 from quorate.errors import BrokenFunction, UnsupportedMachine
 from quorate.execute import linux_calls

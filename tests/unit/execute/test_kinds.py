@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import msgspec
-from tests.support.ledger_world import LIMITS, World
+from tests.support.ledger.ledger_world import LIMITS, World
 
 from quorate.execute.engine import Module
 from quorate.execute.kind import Guest

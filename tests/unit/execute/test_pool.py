@@ -10,10 +10,10 @@ import time
 from pathlib import Path
 
 import pytest
-from tests.support.guests import TALKER, talk
 from tests.support.lateness import lateness
-from tests.support.meshes import until
-from tests.support.pools import worker_pools
+from tests.support.programs.guests import TALKER, talk
+from tests.support.programs.pools import worker_pools
+from tests.support.transport.meshes import until
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import (

@@ -4,7 +4,7 @@ import asyncio
 
 import msgspec
 import pytest
-from tests.support.ssh_lab import write_program
+from tests.support.machines.ssh_lab import write_program
 
 from quorate.execute.engine import Execution, Limits
 from quorate.execute.native.editions import NEWEST_EDITION

@@ -11,9 +11,9 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from tests.support.ledger_world import seeded
+from tests.support.formats.saved_forms import saved_forms
+from tests.support.ledger.ledger_world import seeded
 from tests.support.repository import ROOT
-from tests.support.saved_forms import saved_forms
 from tests.support.terminal import cli_for
 
 from quorate.attestation.policy import EvidencePolicy

@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 import pytest
 from tests.support.job_town import Town
-from tests.support.ledger_world import LIMITS, TIMEOUTS, World
+from tests.support.ledger.ledger_world import LIMITS, TIMEOUTS, World
 from tests.support.values import quorum
 
 from quorate.crypto.wrapping import SealKey

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import msgspec
-from tests.support.halted import halted, member_of
 from tests.support.job_town import Town
+from tests.support.networks.halted import halted, member_of
 
 from quorate.jobs.events import Received
 from quorate.jobs.member import lease

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 from tests.support import job_town
-from tests.support.halted import CLOCKS, Halted, halted, member_of
 from tests.support.job_town import LIMITS, Town
+from tests.support.networks.halted import CLOCKS, Halted, halted, member_of
 
 from quorate.execute.engine import REPEAT_TIME_FACTOR, Execution, Glimpse
 from quorate.jobs.member import lease

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import msgspec
 import pytest
-from tests.support.halted import Halted, halted, member_of
 from tests.support.job_town import Town
+from tests.support.networks.halted import Halted, halted, member_of
 
 from quorate.jobs.events import TransactionRefused
 from quorate.jobs.member import lease

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import msgspec
 import pytest
-from tests.support.forced import forced
-from tests.support.halted import CLOCKS, LONG_RUN, Halted, halted, member_of
 from tests.support.job_town import Town
+from tests.support.ledger.forced import forced
+from tests.support.networks.halted import CLOCKS, LONG_RUN, Halted, halted, member_of
 
 from quorate.jobs.events import Restarted
 from quorate.jobs.member import lease

@@ -6,8 +6,8 @@ from typing import Any
 
 import msgspec
 import pytest
-from tests.support.halted import CLOCKS, LONG_RUN, Halted, halted
 from tests.support.job_town import Town
+from tests.support.networks.halted import CLOCKS, LONG_RUN, Halted, halted
 from tests.support.values import quorum, rerun
 
 from quorate.jobs.events import Restarted

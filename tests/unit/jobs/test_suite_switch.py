@@ -6,8 +6,8 @@ from __future__ import annotations
 import msgspec
 import pytest
 from tests.support.job_town import Sealed, Town
-from tests.support.receipt_forge import Forge
 from tests.support.values import NO_DEMANDS, made, quorum
+from tests.support.verification.receipt_forge import Forge
 
 from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.signing import Identity, _statement

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 from tests.support.repository import ROOT
-from tests.world.enclaves import enclave_draft
-from tests.world.genesis import Promise
+from tests.world.simulation.enclaves import enclave_draft
+from tests.world.simulation.genesis import Promise
 
 from quorate.client.keys.sealing import Parties, quoted_core
 from quorate.enclave.measurement import own_code

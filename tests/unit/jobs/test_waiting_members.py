@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import msgspec
 import pytest
-from tests.support.halted import CLOCKS, LONG_RUN, halted
 from tests.support.job_town import Town
+from tests.support.networks.halted import CLOCKS, LONG_RUN, halted
 from tests.support.values import quorum
 
 from quorate.crypto.digests import value_digest

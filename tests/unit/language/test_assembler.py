@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from tests.support.bytecode.random_contracts import source
 from tests.support.bytecode_vectors.form import vectors
-from tests.support.random_contracts import source
 
 from quorate.errors import BadContract, InvalidField
 from quorate.language.assembler import assemble, parse

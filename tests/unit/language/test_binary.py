@@ -6,9 +6,9 @@ import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from tests.support.bytecode.random_contracts import source
 from tests.support.bytecode_vectors.form import vectors
 from tests.support.bytecode_vectors.refusing import GOOD
-from tests.support.random_contracts import source
 
 from quorate.errors import BadContract
 from quorate.language.assembler import assemble, parse

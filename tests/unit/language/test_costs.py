@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
+from tests.support.bytecode.shipped import NAMES, compiled
 from tests.support.bytecode_vectors.form import vectors
-from tests.support.shipped import NAMES, compiled
 
 from quorate.errors import BadContract
 from quorate.execute.contracts.vectors import request_of

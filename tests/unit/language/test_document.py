@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 import pytest
-from tests.support import opcode_table
+from tests.support.bytecode import opcode_table
 from tests.support.repository import ROOT
 
 from quorate.language import binary as binary

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from tests.support.bytecode.random_contracts import request
 from tests.support.bytecode_vectors.form import reference
 from tests.support.bytecode_vectors.programs import COUNTER, FIB_LOOP
 from tests.support.bytecode_vectors.refusing import GOOD
-from tests.support.random_contracts import request
 
 from quorate.errors import InvalidField, TooLarge, UnknownFunction, WrongArguments
 from quorate.execute.contracts.vectors import SELF_ID, SENDER

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import msgspec
 import pytest
-from tests.support.ledger_world import BOND, World
-from tests.support.seal_keys import SOME_SEAL_KEY
+from tests.support.ledger.ledger_world import BOND, World
+from tests.support.ledger.seal_keys import SOME_SEAL_KEY
 from tests.support.values import made
 
 from quorate.crypto.digests import value_digest

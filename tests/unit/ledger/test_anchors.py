@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from tests.support.ledger_world import World, seeded
+from tests.support.ledger.ledger_world import World, seeded
 
 from quorate.crypto.digests import digest
 from quorate.ledger.anchors import get_last_anchor

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 from msgspec.structs import replace
-from tests.support.ledger_auctions import HOLDS_MS, Auction
+from tests.support.ledger.ledger_auctions import HOLDS_MS, Auction
 from tests.support.values import made
 
 from quorate.crypto.digests import value_digest

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 import pytest
-from tests.support.ledger_world import BOND, Claim, Deal, World
+from tests.support.ledger.ledger_world import BOND, Claim, Deal, World
 
 from quorate.errors import InvalidField, MalformedBytes
 from quorate.ledger.blocks import replay_blocks

@@ -7,7 +7,7 @@ from itertools import combinations
 from random import Random
 
 import pytest
-from tests.world.genesis import draw_seed, seat_keys
+from tests.world.simulation.genesis import draw_seed, seat_keys
 
 from quorate.crypto import ristretto
 from quorate.crypto.threshold_coin import GENERATOR, PROOF_BYTES, Coin, Complaint, Holders

@@ -6,8 +6,17 @@ import random
 
 import pytest
 from msgspec.structs import replace
-from tests.support.ledger_services import FALSE_QUORUMS, GIGA_FUEL, MEBIBYTE_DAY, MINUTE, TERMS, Hosted, host, hosts
-from tests.support.ledger_world import BALANCE
+from tests.support.ledger.ledger_services import (
+    FALSE_QUORUMS,
+    GIGA_FUEL,
+    MEBIBYTE_DAY,
+    MINUTE,
+    TERMS,
+    Hosted,
+    host,
+    hosts,
+)
+from tests.support.ledger.ledger_world import BALANCE
 from tests.support.long_mode import FRESH, sample
 
 from quorate.hosting.head_chain import build_first_head

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import msgspec
 import pytest
-from tests.support.ledger_world import World
+from tests.support.ledger.ledger_world import World
 from tests.support.values import made
 
 from quorate.crypto.merkle import verify

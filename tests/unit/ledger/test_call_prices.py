@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import msgspec
-from tests.support.ledger_calls import PROGRAM, Calls
-from tests.support.ledger_world import World
+from tests.support.ledger.ledger_calls import PROGRAM, Calls
+from tests.support.ledger.ledger_world import World
 from tests.support.values import made
 
 from quorate.crypto.digests import value_digest

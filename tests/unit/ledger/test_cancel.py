@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from tests.support.ledger_world import BALANCE, BOND, Claim, Deal, World
+from tests.support.ledger.ledger_world import BALANCE, BOND, Claim, Deal, World
 
 from quorate.ledger.blocks import Overdue, Reply
 from quorate.ledger.invariants import check

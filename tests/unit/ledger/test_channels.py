@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 from msgspec.structs import replace
-from tests.support.ledger_channels import opened
-from tests.support.ledger_members import removal
-from tests.support.ledger_world import World
+from tests.support.ledger.ledger_channels import opened
+from tests.support.ledger.ledger_members import removal
+from tests.support.ledger.ledger_world import World
 from tests.support.values import TRUST, quorum
 
 from quorate.errors import BadCommitment, BadVoucher

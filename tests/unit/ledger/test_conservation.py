@@ -10,11 +10,11 @@ from collections.abc import Callable, Sequence
 
 import msgspec
 import pytest
-from tests.support.ledger_auditor import Auditor, Verdicts
-from tests.support.ledger_calls import CallDeal, Calls
-from tests.support.ledger_channels import Bursts
-from tests.support.ledger_juries import CAPABLE, accusation, case_of, votes
-from tests.support.ledger_world import BOND, Claim, Deal, Notes, World
+from tests.support.ledger.ledger_auditor import Auditor, Verdicts
+from tests.support.ledger.ledger_calls import CallDeal, Calls
+from tests.support.ledger.ledger_channels import Bursts
+from tests.support.ledger.ledger_juries import CAPABLE, accusation, case_of, votes
+from tests.support.ledger.ledger_world import BOND, Claim, Deal, Notes, World
 from tests.support.long_mode import LARGE
 from tests.support.values import TRUST
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 
 import msgspec
 import pytest
-from tests.support.ledger_calls import BORN, CallDeal, Calls
-from tests.support.ledger_world import World
+from tests.support.ledger.ledger_calls import BORN, CallDeal, Calls
+from tests.support.ledger.ledger_world import World
 from tests.unit.ledger.test_cancel import close
 
 from quorate.crypto.digests import value_digest

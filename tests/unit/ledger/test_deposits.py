@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 from msgspec.structs import replace
-from tests.support.ledger_proofs import ProvedDeal
-from tests.support.ledger_world import BOND, WINDOWS, Claim, Deal, World
-from tests.support.proved_jobs import other_result
+from tests.support.ledger.ledger_proofs import ProvedDeal
+from tests.support.ledger.ledger_world import BOND, WINDOWS, Claim, Deal, World
+from tests.support.verification.proved_jobs import other_result
 
 from quorate.crypto.digests import blob_digest, digest
 from quorate.ledger import state

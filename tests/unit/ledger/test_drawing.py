@@ -7,8 +7,8 @@ from typing import Any, NamedTuple, TypeAlias
 
 import msgspec
 import pytest
-from tests.support.ledger_calls import Calls
-from tests.support.ledger_world import BALANCE, Deal, World
+from tests.support.ledger.ledger_calls import Calls
+from tests.support.ledger.ledger_world import BALANCE, Deal, World
 
 from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.merkle import verify

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import msgspec
-from tests.support.ledger_world import BALANCE, BOND, LIMITS, Deal, World
+from tests.support.ledger.ledger_world import BALANCE, BOND, LIMITS, Deal, World
 
 from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.merkle import verify

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 from msgspec.structs import replace
-from tests.support.ledger_calls import Calls
-from tests.support.ledger_world import BALANCE, BOND, TIMEOUTS, Claim, Deal, World
+from tests.support.ledger.ledger_calls import Calls
+from tests.support.ledger.ledger_world import BALANCE, BOND, TIMEOUTS, Claim, Deal, World
 
 from quorate.ledger.blocks import Overdue, Reply
 from quorate.ledger.invariants import check

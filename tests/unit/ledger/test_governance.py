@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 from msgspec.structs import replace
-from tests.support.ledger_members import admission, appointment, approval, fresh, governed, proposal, removal
-from tests.support.ledger_world import BALANCE, LENT, POCKET, World, seeded
+from tests.support.ledger.ledger_members import admission, appointment, approval, fresh, governed, proposal, removal
+from tests.support.ledger.ledger_world import BALANCE, LENT, POCKET, World, seeded
 
 from quorate.crypto.signing import Identity
 from quorate.ledger.invariants import check

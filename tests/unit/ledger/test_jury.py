@@ -6,9 +6,9 @@ from typing import Any
 
 import msgspec
 import pytest
-from tests.support.ledger_calls import Calls
-from tests.support.ledger_juries import CAPABLE, accusation, case_of, decided, jury_of, settled, votes
-from tests.support.ledger_world import BOND, LIMITS, Deal, Notes, World
+from tests.support.ledger.ledger_calls import Calls
+from tests.support.ledger.ledger_juries import CAPABLE, accusation, case_of, decided, jury_of, settled, votes
+from tests.support.ledger.ledger_world import BOND, LIMITS, Deal, Notes, World
 from tests.support.values import NO_DEMANDS, TRUST, made, quorum
 
 from quorate.execute.kinds import agreed_engine

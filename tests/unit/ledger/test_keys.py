@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 from msgspec.structs import replace
-from tests.support.ledger_channels import opened
-from tests.support.ledger_members import removal
-from tests.support.ledger_services import Hosted, hosts
-from tests.support.ledger_world import World, seeded
+from tests.support.ledger.ledger_channels import opened
+from tests.support.ledger.ledger_members import removal
+from tests.support.ledger.ledger_services import Hosted, hosts
+from tests.support.ledger.ledger_world import World, seeded
 
 from quorate.client.recovery.secret_shares import replacing_order
 from quorate.crypto.signing import Identity

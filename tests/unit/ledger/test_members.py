@@ -6,8 +6,8 @@ from collections import Counter
 from random import Random
 
 import pytest
-from tests.support.ledger_members import admission, deposit, removal, take
-from tests.support.ledger_world import BALANCE, BOND, GIFT, LENT, POCKET, Deal, Notes, World, seeded
+from tests.support.ledger.ledger_members import admission, deposit, removal, take
+from tests.support.ledger.ledger_world import BALANCE, BOND, GIFT, LENT, POCKET, Deal, Notes, World, seeded
 
 from quorate.cohort.selection import operators
 from quorate.ledger.accounts import get_holdings

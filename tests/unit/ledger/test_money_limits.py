@@ -7,13 +7,13 @@ from typing import NamedTuple
 
 import pytest
 from msgspec.structs import replace
-from tests.support.ledger_calls import Calls
-from tests.support.ledger_channels import Pipe, opened
-from tests.support.ledger_members import fresh, governed, proposal, take
-from tests.support.ledger_notes import Pool
-from tests.support.ledger_services import Hosted, hosts, opening
-from tests.support.ledger_tickets import Booth
-from tests.support.ledger_world import BALANCE, BOND, World
+from tests.support.ledger.ledger_calls import Calls
+from tests.support.ledger.ledger_channels import Pipe, opened
+from tests.support.ledger.ledger_members import fresh, governed, proposal, take
+from tests.support.ledger.ledger_notes import Pool
+from tests.support.ledger.ledger_services import Hosted, hosts, opening
+from tests.support.ledger.ledger_tickets import Booth
+from tests.support.ledger.ledger_world import BALANCE, BOND, World
 from tests.support.values import made
 
 from quorate.ledger.anonymity.notes import NOTE_FEE_MICRO

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 from msgspec.structs import replace
-from tests.support.ledger_juries import CAPABLE, decided, jury_of, settled
-from tests.support.ledger_members import removal
-from tests.support.ledger_notes import AMOUNT, MONEY, Pool, secret_of
-from tests.support.ledger_world import World, seeded
+from tests.support.ledger.ledger_juries import CAPABLE, decided, jury_of, settled
+from tests.support.ledger.ledger_members import removal
+from tests.support.ledger.ledger_notes import AMOUNT, MONEY, Pool, secret_of
+from tests.support.ledger.ledger_world import World, seeded
 from tests.support.proof_lab import P
 from tests.unit.ledger.test_keys import plan
 

@@ -6,8 +6,8 @@ from typing import Any
 
 import msgspec
 import pytest
-from tests.support.ledger_calls import QUORUM, Calls
-from tests.support.ledger_world import World
+from tests.support.ledger.ledger_calls import QUORUM, Calls
+from tests.support.ledger.ledger_world import World
 from tests.support.values import TRUST, made
 
 from quorate.execute.engine import RELEASED_ENGINE

@@ -6,8 +6,8 @@ from typing import Any
 
 import msgspec
 import pytest
-from tests.support.ledger_calls import PROGRAM, CallDeal, Calls
-from tests.support.ledger_world import WINDOWS, World, operator_of
+from tests.support.ledger.ledger_calls import PROGRAM, CallDeal, Calls
+from tests.support.ledger.ledger_world import WINDOWS, World, operator_of
 from tests.support.values import NO_DEMANDS, TRUST, made, quorum, rerun
 
 from quorate.cohort.selection import panel_order

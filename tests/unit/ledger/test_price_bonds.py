@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from tests.support.ledger_juries import CAPABLE, accusation, case_of, decided, jury_of, settled
-from tests.support.ledger_world import BOND, Deal, Notes, World
+from tests.support.ledger.ledger_juries import CAPABLE, accusation, case_of, decided, jury_of, settled
+from tests.support.ledger.ledger_world import BOND, Deal, Notes, World
 
 from quorate.ledger.invariants import check
 from quorate.ledger.stakes import start_unbonding

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 from msgspec.structs import replace
-from tests.support.ledger_proofs import ASKED, ProvedDeal, proving_world, stark_job, stark_order
-from tests.support.ledger_world import BOND, LIMITS, WINDOWS, Claim, World
-from tests.support.proved_jobs import PRICES, claim_of, other_result, run_with, too_long
+from tests.support.ledger.ledger_proofs import ASKED, ProvedDeal, proving_world, stark_job, stark_order
+from tests.support.ledger.ledger_world import BOND, LIMITS, WINDOWS, Claim, World
+from tests.support.verification.proved_jobs import PRICES, claim_of, other_result, run_with, too_long
 
 from quorate.crypto.digests import blob_digest
 from quorate.ledger.invariants import list_violations

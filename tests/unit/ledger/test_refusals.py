@@ -4,9 +4,9 @@ them, in memory and in blocks."""
 from __future__ import annotations
 
 import msgspec
-from tests.support.ledger_calls import Calls
-from tests.support.ledger_members import admission
-from tests.support.ledger_world import Notes, World, seeded
+from tests.support.ledger.ledger_calls import Calls
+from tests.support.ledger.ledger_members import admission
+from tests.support.ledger.ledger_world import Notes, World, seeded
 from tests.support.values import made
 from tests.unit.ledger.test_cancel import close
 

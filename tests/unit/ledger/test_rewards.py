@@ -6,8 +6,8 @@ from itertools import permutations
 
 import msgspec
 import pytest
-from tests.support.ledger_juries import settled
-from tests.support.ledger_world import Notes, World
+from tests.support.ledger.ledger_juries import settled
+from tests.support.ledger.ledger_world import Notes, World
 
 from quorate.cli.machines.localnet import rules_of
 from quorate.errors import InvalidField

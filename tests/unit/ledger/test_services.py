@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 from msgspec.structs import replace
-from tests.support.ledger_members import removal, take
-from tests.support.ledger_services import FALSE_QUORUMS, MINUTE, TERMS, Hosted, host, hosts, opening, slot_named
-from tests.support.ledger_world import BALANCE, BOND, World, seeded
+from tests.support.ledger.ledger_members import removal, take
+from tests.support.ledger.ledger_services import FALSE_QUORUMS, MINUTE, TERMS, Hosted, host, hosts, opening, slot_named
+from tests.support.ledger.ledger_world import BALANCE, BOND, World, seeded
 from tests.support.values import made
 
 from quorate.execute.engine import RELEASED_ENGINE

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import msgspec
 import pytest
-from tests.support import ledger_juries
-from tests.support.ledger_world import AUDIT_SEED, BALANCE, BOND, Claim, Deal, World
+from tests.support.ledger import ledger_juries
+from tests.support.ledger.ledger_world import AUDIT_SEED, BALANCE, BOND, Claim, Deal, World
 
 from quorate.ledger.blocks import Reply
 from quorate.ledger.invariants import check

@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 from msgspec.structs import replace
-from tests.support.ledger_channels import opened
-from tests.support.ledger_juries import CAPABLE, decided, jury_of, settled
-from tests.support.ledger_notes import AMOUNT, MONEY, Pool, secret_of
-from tests.support.ledger_services import Hosted, host
-from tests.support.ledger_world import BALANCE, World
+from tests.support.ledger.ledger_channels import opened
+from tests.support.ledger.ledger_juries import CAPABLE, decided, jury_of, settled
+from tests.support.ledger.ledger_notes import AMOUNT, MONEY, Pool, secret_of
+from tests.support.ledger.ledger_services import Hosted, host
+from tests.support.ledger.ledger_world import BALANCE, World
 
 from quorate.crypto.digests import value_digest
 from quorate.ledger import invariants

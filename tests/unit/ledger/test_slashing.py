@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import msgspec
 import pytest
-from tests.support.ledger_world import BALANCE, BOND, Claim, Deal, World
+from tests.support.ledger.ledger_world import BALANCE, BOND, Claim, Deal, World
 
 from quorate.ledger.invariants import check
 from quorate.model.assignment import Assignment

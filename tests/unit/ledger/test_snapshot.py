@@ -9,8 +9,8 @@ from typing import Any, get_args, get_origin, get_type_hints
 import msgspec
 import pytest
 from msgspec.structs import replace
-from tests.support.ledger_world import World
-from tests.support.snapshot_vector import VECTOR, busy_ledger, digests
+from tests.support.ledger.ledger_world import World
+from tests.support.ledger.snapshot_vector import VECTOR, busy_ledger, digests
 
 from quorate.crypto.signing import Identity
 from quorate.errors import BadSignature, MalformedBytes, PeerError

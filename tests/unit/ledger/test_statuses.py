@@ -9,18 +9,18 @@ from typing import Any
 
 import msgspec
 import pytest
-from tests.support.ledger_auctions import Auction
-from tests.support.ledger_calls import Calls
-from tests.support.ledger_channels import Pipe, opened
-from tests.support.ledger_juries import CAPABLE, accusation, case_of, decided, jury_of, settled
-from tests.support.ledger_members import admission, appointment, approval, governed, proposal, removal, take
-from tests.support.ledger_notes import Pool
-from tests.support.ledger_proofs import ProvedDeal
-from tests.support.ledger_services import Hosted, hosts, opening
-from tests.support.ledger_tickets import Booth
-from tests.support.ledger_world import BOND, LIMITS, START_MS, Claim, Deal, Notes, World, seeded
-from tests.support.proved_jobs import too_long
+from tests.support.ledger.ledger_auctions import Auction
+from tests.support.ledger.ledger_calls import Calls
+from tests.support.ledger.ledger_channels import Pipe, opened
+from tests.support.ledger.ledger_juries import CAPABLE, accusation, case_of, decided, jury_of, settled
+from tests.support.ledger.ledger_members import admission, appointment, approval, governed, proposal, removal, take
+from tests.support.ledger.ledger_notes import Pool
+from tests.support.ledger.ledger_proofs import ProvedDeal
+from tests.support.ledger.ledger_services import Hosted, hosts, opening
+from tests.support.ledger.ledger_tickets import Booth
+from tests.support.ledger.ledger_world import BOND, LIMITS, START_MS, Claim, Deal, Notes, World, seeded
 from tests.support.values import made
+from tests.support.verification.proved_jobs import too_long
 from tests.unit.ledger.test_use_reports import A_MINUTE, reported
 
 from quorate.crypto.digests import digest, value_digest

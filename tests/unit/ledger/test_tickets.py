@@ -6,8 +6,8 @@ from random import Random
 
 import pytest
 from msgspec.structs import replace
-from tests.support.ledger_tickets import AMOUNT, Booth, rsa_key
-from tests.support.ledger_world import BALANCE, World
+from tests.support.ledger.ledger_tickets import AMOUNT, Booth, rsa_key
+from tests.support.ledger.ledger_world import BALANCE, World
 
 from quorate.ledger.accounts import get_holdings
 from quorate.ledger.invariants import check

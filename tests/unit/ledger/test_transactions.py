@@ -1,7 +1,7 @@
 """The flags in the table of transactions. A wrong one would let replicas of two releases part ways."""
 
-from tests.support.ledger_members import removal
-from tests.support.ledger_world import World
+from tests.support.ledger.ledger_members import removal
+from tests.support.ledger.ledger_world import World
 from tests.support.values import made
 
 from quorate.ledger.transactions import TRANSACTIONS

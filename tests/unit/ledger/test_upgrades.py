@@ -6,9 +6,9 @@ from random import Random
 
 import msgspec
 import pytest
-from tests.support.ledger_world import World, seeded
+from tests.support.ledger.ledger_world import World, seeded
 from tests.support.values import made
-from tests.world.genesis import FOUNDER, genesis_of
+from tests.world.simulation.genesis import FOUNDER, genesis_of
 
 from quorate.crypto.batch import sign_bodies
 from quorate.crypto.digests import value_digest

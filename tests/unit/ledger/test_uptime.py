@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from tests.support.ledger_juries import CAPABLE, decided, jury_of, settled
-from tests.support.ledger_world import BOND, Notes, World
+from tests.support.ledger.ledger_juries import CAPABLE, decided, jury_of, settled
+from tests.support.ledger.ledger_world import BOND, Notes, World
 
 from quorate.ledger.accounts import get_holdings
 from quorate.ledger.invariants import check

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from msgspec.structs import replace
-from tests.support.ledger_world import LIMITS, TIMEOUTS, Deal, World, quorum
+from tests.support.ledger.ledger_world import LIMITS, TIMEOUTS, Deal, World, quorum
 from tests.unit.ledger.test_cancel import close, ended
 
 from quorate.ledger.escrows import use_reports

@@ -7,7 +7,7 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 from tests.support.values import made
-from tests.world.genesis import FOUNDER, STAKE_MICRO, genesis_of, seat_keys
+from tests.world.simulation.genesis import FOUNDER, STAKE_MICRO, genesis_of, seat_keys
 
 from quorate.crypto.batch import sign_bodies
 from quorate.crypto.checkpoints import HANDOVER_DOMAIN, ValidatorHistory, faults_tolerated

@@ -6,8 +6,8 @@ from typing import Any
 
 import msgspec
 import pytest
+from tests.support.bytecode.wasm_contracts import PLACES, contract
 from tests.support.value_types import samples
-from tests.support.wasm_contracts import PLACES, contract
 
 from quorate.execute.contract_wasm.declaration import contract_of
 from quorate.language.assembler import assemble

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from tests.support.ledger_world import LIMITS, World
+from tests.support.ledger.ledger_world import LIMITS, World
 from tests.support.value_types import samples
 
 from quorate.cohort.selection import reserves_for, rounds_allowed
@@ -266,12 +266,12 @@ def test_classical_signatures_are_refused_where_the_job_demands_more() -> None:
 
 def test_every_rule_is_tried_here() -> None:
     tried = {item[0] for item in REMOVALS} | {"privacy", "jail", "suite", "standing", "reputation", "party"}
-    tried.add("operators")  # tests/world/test_operators.py
+    tried.add("operators")  # tests/world/market/test_operators.py
     tried.add("enclave code")  # tests/unit/enclave/test_enclave_terms.py
-    tried.add("bond")  # tests/world/test_bonds.py
-    tried.add("function")  # tests/world/test_functions.py
-    tried.add("proof")  # tests/world/test_proved_jobs.py
-    tried.add("unreachable")  # needs nodes: tests/world/test_goodbyes.py
+    tried.add("bond")  # tests/world/ledger/test_bonds.py
+    tried.add("function")  # tests/world/market/test_functions.py
+    tried.add("proof")  # tests/world/jobs/test_proved_jobs.py
+    tried.add("unreachable")  # needs nodes: tests/world/network/test_goodbyes.py
     assert {name for name, *_ in (*VALIDITY, *RULES, *PROVIDER)} == tried
 
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 import pytest
-from tests.support.ledger_world import LIMITS, World
+from tests.support.ledger.ledger_world import LIMITS, World
 
 from quorate.errors import PolicyRefused
 from quorate.market.offer_fit import misfit

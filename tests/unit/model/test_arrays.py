@@ -8,7 +8,7 @@ import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from tests.support.ledger_world import LIMITS, TIMEOUTS, World
+from tests.support.ledger.ledger_world import LIMITS, TIMEOUTS, World
 
 from quorate.errors import InvalidField, MalformedBytes
 from quorate.execute.engine import Execution
@@ -40,7 +40,7 @@ def core(**changes: Any) -> JobCore:
 
 def arriving(elements: Any) -> JobCore:
     plain = msgspec.to_builtins(core(), builtin_types=(bytes,)) | {"v": 1, "elements": elements}
-    from tests.support.byte_surgery import canonical
+    from tests.support.formats.byte_surgery import canonical
 
     return decode(canonical(plain), JobCore)
 

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 from tests.support.job_drafts import draft_of
 from tests.support.values import made
-from tests.world.guests import PROGRAM
+from tests.world.simulation.guests import PROGRAM
 
 from quorate import Job
 from quorate.cli.options.job_options import JobOptions

@@ -14,7 +14,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec import inspect
-from tests.support.byte_surgery import ARRAY, BYTES, MAP, TAG, TEXT, Anatomy, canonical, head, integer, text
+from tests.support.formats.byte_surgery import ARRAY, BYTES, MAP, TAG, TEXT, Anatomy, canonical, head, integer, text
 from tests.support.long_mode import FRESH, LARGE
 from tests.support.value_types import every_type, samples, value_types
 

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec import inspect
-from tests.support.byte_surgery import Anatomy, canonical, head
+from tests.support.formats.byte_surgery import Anatomy, canonical, head
 from tests.support.value_types import every_type, samples, value_types
 
 from quorate.errors import InvalidField, MalformedBytes

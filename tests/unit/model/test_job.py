@@ -9,7 +9,7 @@ import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from tests.support.byte_surgery import canonical
+from tests.support.formats.byte_surgery import canonical
 from tests.support.value_types import samples
 
 from quorate.errors import ContradictoryOptions, InvalidField, MalformedBytes

@@ -5,7 +5,7 @@ from __future__ import annotations
 import cbor2
 import msgspec
 import pytest
-from tests.support.ledger_world import World
+from tests.support.ledger.ledger_world import World
 from tests.support.values import TRUST, quorum, rerun
 
 from quorate.errors import InvalidField, MalformedBytes, OtherVersion

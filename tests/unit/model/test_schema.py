@@ -10,8 +10,8 @@ from typing import Annotated, Any
 
 import msgspec
 import pytest
-from tests.support.byte_surgery import Edit, edited
-from tests.support.described_codec import Codec
+from tests.support.formats.byte_surgery import Edit, edited
+from tests.support.formats.described_codec import Codec
 from tests.support.repository import ROOT
 from tests.support.value_types import value_types
 

@@ -14,8 +14,8 @@ from typing import Any
 
 import msgspec
 import pytest
-from tests.support.byte_surgery import Edit, canonical, edited
-from tests.support.foreign_forms import as_json, faults_of
+from tests.support.formats.byte_surgery import Edit, canonical, edited
+from tests.support.formats.foreign_forms import as_json, faults_of
 from tests.support.value_types import from_json, samples, to_json, value_types
 
 from quorate.crypto.digests import body_digest, value_digest

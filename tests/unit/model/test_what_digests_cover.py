@@ -12,7 +12,7 @@ from contextlib import suppress
 import msgspec
 import pytest
 from msgspec import inspect
-from tests.support.ledger_world import Signatures, World, seeded
+from tests.support.ledger.ledger_world import Signatures, World, seeded
 from tests.support.value_types import altered, every_type, samples, value_types
 
 from quorate.crypto.batch import sign_batch

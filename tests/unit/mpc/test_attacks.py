@@ -13,11 +13,11 @@ from typing import Any
 
 import numpy as np
 import pytest
-from tests.support import share_liars as liars
 from tests.support.long_mode import LONG
 from tests.support.repository import ROOT, SOURCE
-from tests.support.share_liars import LIARS, Messages, adding, moved, once
-from tests.support.share_runs import SEED, Listener, ends_of, inputs_for, outputs_of, plan_of, secrets_of, signed
+from tests.support.shares import share_liars as liars
+from tests.support.shares.share_liars import LIARS, Messages, adding, moved, once
+from tests.support.shares.share_runs import SEED, Listener, ends_of, inputs_for, outputs_of, plan_of, secrets_of, signed
 
 from quorate.model.job_parts.mpc_plan import Plan
 from quorate.model.shares.mpc_session import PLACES

@@ -9,7 +9,7 @@ from itertools import combinations
 import numpy as np
 import pytest
 from tests.support.repository import ROOT
-from tests.support.share_runs import SEED, ends_of, inputs_for, plan_of, signed
+from tests.support.shares.share_runs import SEED, ends_of, inputs_for, plan_of, signed
 
 from quorate.errors import InvalidField
 from quorate.mpc import field, numpy_kernels
@@ -71,7 +71,7 @@ def test_parties_give_the_same_bytes_with_and_without_numba(monkeypatch: pytest.
 def test_a_party_needs_no_numba() -> None:
     program = """
 import sys
-from tests.support.share_runs import *
+from tests.support.shares.share_runs import *
 from quorate.mpc import field
 assert "numba" not in sys.modules
 sys.modules["numba"] = None

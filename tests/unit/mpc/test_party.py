@@ -7,7 +7,7 @@ import tracemalloc
 import numpy as np
 import pytest
 from tests.support.long_mode import sample
-from tests.support.share_runs import SEED, Listener, ends_of, inputs_for, outputs_of, plan_of, secrets_of, signed
+from tests.support.shares.share_runs import SEED, Listener, ends_of, inputs_for, outputs_of, plan_of, secrets_of, signed
 
 from quorate.errors import CouldOverflow, InvalidField
 from quorate.model.job_parts.mpc_plan import OPERATIONS, Plan, PlanInput

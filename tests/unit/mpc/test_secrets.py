@@ -8,7 +8,7 @@ import pytest
 
 pytest.importorskip("numpy", reason="shares need the extra [shares]")
 
-from tests.support.sessions import PRODUCT, X, Y, plan_of
+from tests.support.shares.sessions import PRODUCT, X, Y, plan_of
 
 from quorate.model.shares.mpc_session import PLACES
 from quorate.mpc.dealer import deal, join

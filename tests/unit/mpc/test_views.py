@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import numpy as np
 import pytest
-from tests.support.share_liars import letter, neighbours
-from tests.support.share_runs import SEED, Listener, plan_of, secrets_of, signed
+from tests.support.shares.share_liars import letter, neighbours
+from tests.support.shares.share_runs import SEED, Listener, plan_of, secrets_of, signed
 
 from quorate.mpc import field, rounds
 from quorate.mpc.dealer import deal, read_part

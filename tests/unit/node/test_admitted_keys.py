@@ -6,10 +6,10 @@ import gc
 import tracemalloc
 
 import pytest
-from tests.support.admissions import joined
+from tests.support.fakes.memory_store import MemoryStore
+from tests.support.fakes.node_ports import node_ports
 from tests.support.job_town import Town
-from tests.support.memory_store import MemoryStore
-from tests.support.node_ports import node_ports
+from tests.support.ledger.admissions import joined
 
 from quorate.crypto.signing import node_id
 from quorate.errors import WorldError

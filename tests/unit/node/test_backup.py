@@ -13,12 +13,12 @@ from random import Random
 
 import pytest
 from msgspec.structs import replace
-from tests.support.answer_specimens import VALIDATORS, Signers
-from tests.support.book import rows_of
-from tests.support.sites import unused_address
-from tests.world.authority import CERTIFIER
-from tests.world.town import Cast, Town
-from tests.world.weather import FAIR
+from tests.support.ledger.book import rows_of
+from tests.support.networks.sites import unused_address
+from tests.support.verification.answer_specimens import VALIDATORS, Signers
+from tests.world.network.authority import CERTIFIER
+from tests.world.simulation.town import Cast, Town
+from tests.world.simulation.weather import FAIR
 
 from quorate.adapters.storage.sqlite import SqliteStore
 from quorate.adapters.zip_archive import write_archive

@@ -12,10 +12,10 @@ from random import Random
 from typing import NamedTuple
 
 import pytest
-from tests.support.memory_blobs import MemoryBlobs
-from tests.world.clock import Life, VirtualLoop
-from tests.world.weather import Weather
-from tests.world.wire import Wire
+from tests.support.fakes.memory_blobs import MemoryBlobs
+from tests.world.simulation.clock import Life, VirtualLoop
+from tests.world.simulation.weather import Weather
+from tests.world.simulation.wire import Wire
 
 from quorate.crypto.digests import blob_digest
 from quorate.model.units import Digest, NodeId

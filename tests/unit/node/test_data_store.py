@@ -8,8 +8,8 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from tests.support.data_sets import noise, sealed_set
-from tests.support.memory_store import MemoryStore
+from tests.support.fakes.memory_store import MemoryStore
+from tests.support.programs.data_sets import noise, sealed_set
 
 from quorate.adapters.chunk_folder import ChunkFolder
 from quorate.crypto.data_sealing import chunk_list, use_of

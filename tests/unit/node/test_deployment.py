@@ -7,7 +7,7 @@ import socket
 from pathlib import Path
 
 import pytest
-from tests.support.sites import unused_address
+from tests.support.networks.sites import unused_address
 
 from quorate.cli.main import main
 from quorate.errors import AlreadyJoined, InvalidField, NameTaken, PortTaken

@@ -14,7 +14,7 @@ from unittest.mock import Mock
 
 import pytest
 from msgspec.structs import replace
-from tests.support.sites import unused_address
+from tests.support.networks.sites import unused_address
 
 from quorate import errors
 from quorate.api.error_codes import exit_code

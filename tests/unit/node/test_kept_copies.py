@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
-from tests.support.memory_store import MemoryStore
+from tests.support.fakes.memory_store import MemoryStore
 
 from quorate.crypto.copy_sealing import CopyKey
 from quorate.crypto.signing import Identity, Suite

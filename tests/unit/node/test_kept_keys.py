@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 
 import pytest
+from tests.support.fakes.memory_store import MemoryStore
+from tests.support.fakes.node_ports import node_ports
 from tests.support.job_town import Town
-from tests.support.memory_store import MemoryStore
-from tests.support.node_ports import node_ports
 
 from quorate.adapters.entropy import SystemEntropy
 from quorate.crypto.signing import Identity

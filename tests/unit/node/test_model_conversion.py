@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
+from tests.support.models.tiny_encoder import write_encoder
 from tests.support.patience import HUNG_S
-from tests.support.tiny_encoder import write_encoder
 
 from quorate.errors import UnreadableFile, UnsupportedMachine
 from quorate.execute.functions import model_install

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import msgspec
 import pytest
+from tests.support.fakes.node_ports import node_ports
 from tests.support.job_town import Town
-from tests.support.node_ports import node_ports
 
 from quorate.adapters.clock import SystemClock
 from quorate.adapters.entropy import SystemEntropy

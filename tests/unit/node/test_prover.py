@@ -8,9 +8,9 @@ import signal
 from pathlib import Path
 
 import pytest
-from tests.support.ledger_proofs import RAN, ProvedDeal
-from tests.support.network import is_gone
-from tests.support.proved_jobs import PRICES
+from tests.support.ledger.ledger_proofs import RAN, ProvedDeal
+from tests.support.networks.network import is_gone
+from tests.support.verification.proved_jobs import PRICES
 
 from quorate.model.units import MIB, Digest
 from quorate.node.prover_process import ProofOrder, answer_to

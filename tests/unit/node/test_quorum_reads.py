@@ -7,8 +7,8 @@ from unittest.mock import Mock
 
 import pytest
 from msgspec.structs import replace
-from tests.support.ledger_world import World
-from tests.support.memory_store import MemoryStore
+from tests.support.fakes.memory_store import MemoryStore
+from tests.support.ledger.ledger_world import World
 from tests.support.values import made
 
 from quorate.crypto.checkpoints import ValidatorHistory

@@ -4,7 +4,7 @@ import asyncio
 from types import SimpleNamespace
 
 import pytest
-from tests.support.sites import unused_address
+from tests.support.networks.sites import unused_address
 
 from quorate.errors import BadBackup, PolicyRefused, UnreadableFile, WrongNetwork
 from quorate.home.config import CONTINUE_CONSENT, RECOVERY_WRITTEN

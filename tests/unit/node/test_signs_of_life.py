@@ -8,10 +8,10 @@ from random import Random
 from typing import Any
 
 import pytest
+from tests.support.fakes.memory_store import MemoryStore
+from tests.support.fakes.node_ports import node_ports
 from tests.support.job_town import Town
-from tests.support.memory_store import MemoryStore
-from tests.support.node_ports import node_ports
-from tests.world.wire import Wire
+from tests.world.simulation.wire import Wire
 
 from quorate.crypto.signing import Identity
 from quorate.model.units import NodeId

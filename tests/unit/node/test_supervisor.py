@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.support.network import until
+from tests.support.networks.network import until
 
 from quorate.home.processes import (
     LOG_BYTES_MAX,

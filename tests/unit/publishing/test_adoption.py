@@ -5,7 +5,8 @@ import os
 from pathlib import Path
 
 import pytest
-from tests.support.bundle_specimens import (
+from tests.support.programs.scripts import write
+from tests.support.verification.bundle_specimens import (
     AUTHOR,
     FROZEN,
     READER,
@@ -17,7 +18,6 @@ from tests.support.bundle_specimens import (
     reported,
     signature_of,
 )
-from tests.support.scripts import write
 
 from quorate.bundle.format import sha256_of
 from quorate.bundle.verify import verify_bundle

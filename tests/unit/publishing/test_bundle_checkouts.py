@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
-from tests.support.bundle_specimens import FROZEN
-from tests.support.scripts import write
+from tests.support.programs.scripts import write
+from tests.support.verification.bundle_specimens import FROZEN
 
 from quorate.bundle.format import RecipeFileTime
 from quorate.bundle.reader import open_bundle

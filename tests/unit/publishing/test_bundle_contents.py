@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
-from tests.support.bundle_specimens import files_of
-from tests.support.scripts import write
+from tests.support.programs.scripts import write
+from tests.support.verification.bundle_specimens import files_of
 
 from quorate.bundle.format import InputFile, StepFiles, decode_recipe, sha256_of
 from quorate.client.results.array_elements import Element

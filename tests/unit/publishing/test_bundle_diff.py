@@ -1,7 +1,16 @@
 """Two bundles are called the same only if nothing that affects a result or a reader differs."""
 
 import pytest
-from tests.support.bundle_specimens import CITATION, files_of, forged, packed, relisted, reported, setting, with_wheel
+from tests.support.verification.bundle_specimens import (
+    CITATION,
+    files_of,
+    forged,
+    packed,
+    relisted,
+    reported,
+    setting,
+    with_wheel,
+)
 
 from quorate.errors import BadBundle
 from quorate.publishing.bundle_diff import diff_bundles

@@ -2,7 +2,7 @@
 
 import msgspec
 import pytest
-from tests.support.bundle_specimens import files_of, forged
+from tests.support.verification.bundle_specimens import files_of, forged
 
 from quorate import __version__
 from quorate.bundle.format import WasmRuntime

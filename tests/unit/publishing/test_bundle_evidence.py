@@ -3,7 +3,7 @@
 import shutil
 
 import pytest
-from tests.support.bundle_specimens import FROZEN, KEY, files_of, forged, packed
+from tests.support.verification.bundle_specimens import FROZEN, KEY, files_of, forged, packed
 
 from quorate.bundle.format import InputFile, sha256_of
 from quorate.bundle.verify import verify_bundle

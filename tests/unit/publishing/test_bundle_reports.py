@@ -8,9 +8,17 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from tests.support.bundle_specimens import FROZEN, SIGNING, files_of, forged, fully_reported, packed, with_remarks
-from tests.support.scripts import write
+from tests.support.programs.scripts import write
 from tests.support.terminal import cli_for
+from tests.support.verification.bundle_specimens import (
+    FROZEN,
+    SIGNING,
+    files_of,
+    forged,
+    fully_reported,
+    packed,
+    with_remarks,
+)
 
 from quorate.bundle.format import (
     FORMAT,

@@ -6,8 +6,8 @@ import zipfile
 
 import pytest
 from msgspec.structs import replace
-from tests.support.bundle_specimens import with_source
-from tests.support.r_repositories import pack_source
+from tests.support.fakes.r_repositories import pack_source
+from tests.support.verification.bundle_specimens import with_source
 
 from quorate.bundle.format import BuiltPackage, content_of, decode_recipe
 from quorate.errors import MissingPackage

@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from tests.support.scripts import write
+from tests.support.programs.scripts import write
 
 from quorate.bundle.format import AUTHORS_MAX, CITATION_CHARACTERS_MAX
 from quorate.errors import InvalidField

@@ -6,7 +6,7 @@ import time
 from pathlib import Path
 
 import pytest
-from tests.support.scripts import write
+from tests.support.programs.scripts import write
 
 from quorate.errors import PolicyRefused
 from quorate.publishing.private_data.disclosure import PublicFile, require_consent

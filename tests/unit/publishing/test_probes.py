@@ -4,7 +4,7 @@ import os
 from types import SimpleNamespace
 
 import pytest
-from tests.support.native_steps import SETTINGS, steps_task, with_record
+from tests.support.programs.native_steps import SETTINGS, steps_task, with_record
 
 from quorate.client.records.draft_origin import Origin
 from quorate.errors import PolicyRefused

@@ -7,8 +7,8 @@ import zipfile
 from pathlib import Path
 
 import pytest
-from tests.support.loopback_index import LoopbackIndex, loopback_index
-from tests.support.scripts import write
+from tests.support.fakes.loopback_index import LoopbackIndex, loopback_index
+from tests.support.programs.scripts import write
 
 from quorate.environments.conda.needs import CondaLock
 from quorate.environments.version_options import VersionOptions, version_options

@@ -7,7 +7,7 @@ import os
 from pathlib import Path
 
 import pytest
-from tests.support.scripts import write
+from tests.support.programs.scripts import write
 
 from quorate.publishing import project_record
 from quorate.publishing.project_record import ProjectRecord, find_recorded_inputs, open_record

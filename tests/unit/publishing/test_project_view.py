@@ -5,8 +5,8 @@ import os
 from pathlib import Path
 
 import pytest
-from tests.support.projects import keep_records_in
-from tests.support.scripts import write
+from tests.support.programs.projects import keep_records_in
+from tests.support.programs.scripts import write
 
 from quorate.client.records.draft_origin import Origin
 from quorate.execute.native.step_chain import JobTree

@@ -5,8 +5,8 @@ import os
 from pathlib import Path
 
 import pytest
-from tests.support.bundle_specimens import cited, files_of, packed, with_signatures, with_wheel
-from tests.support.scripts import write
+from tests.support.programs.scripts import write
+from tests.support.verification.bundle_specimens import cited, files_of, packed, with_signatures, with_wheel
 
 from quorate import errors, rerun_bundle
 from quorate.client.results.array_elements import Element

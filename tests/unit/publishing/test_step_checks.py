@@ -4,7 +4,7 @@ import os
 
 import pytest
 from msgspec.structs import replace
-from tests.support.native_steps import SETTINGS, steps_task, with_record
+from tests.support.programs.native_steps import SETTINGS, steps_task, with_record
 
 from quorate.bundle.sources import trace_sources
 from quorate.errors import BadScript, UnsentFiles

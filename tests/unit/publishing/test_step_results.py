@@ -2,7 +2,7 @@
 
 import pytest
 from msgspec.structs import replace
-from tests.support.native_steps import SETTINGS, steps_task, with_record
+from tests.support.programs.native_steps import SETTINGS, steps_task, with_record
 
 from quorate.execute.engine import Observation
 from quorate.model.runs.run_settings import FileTime

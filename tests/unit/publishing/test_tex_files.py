@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from tests.support.scripts import write
+from tests.support.programs.scripts import write
 
 from quorate.publishing.projects import tex_files
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from tests.support.bundle_specimens import FROZEN
+from tests.support.verification.bundle_specimens import FROZEN
 
 from quorate.bundle.format import InputFile, sha256_of
 from quorate.bundle.reader import open_bundle

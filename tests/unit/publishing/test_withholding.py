@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 from cryptography.hazmat.primitives import serialization
 from msgspec.structs import replace
-from tests.support.bundle_specimens import KEY, files_of, in_webassembly, packed
+from tests.support.verification.bundle_specimens import KEY, files_of, in_webassembly, packed
 
 from quorate.bundle.format import InputFile, decode_recipe, sha256_of
 from quorate.bundle.large_folder import stamp_file

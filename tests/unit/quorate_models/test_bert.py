@@ -5,7 +5,7 @@ import json
 
 import numpy as np
 import pytest
-from tests.support.catalogue_models import converted
+from tests.support.models.catalogue_models import converted
 
 from quorate_models.bert import Embedder
 

@@ -4,7 +4,7 @@ import json
 
 import numpy as np
 import pytest
-from tests.support.catalogue_models import converted
+from tests.support.models.catalogue_models import converted
 
 from quorate_models import llama
 from quorate_models.chat import Chat

@@ -5,7 +5,7 @@ import json
 from typing import Literal
 
 import pytest
-from tests.support.catalogue_models import converted
+from tests.support.models.catalogue_models import converted
 
 from quorate_models.chat import Chat
 from quorate_models.grammar import Grammar, open_vocabulary

@@ -1,7 +1,7 @@
 """Speech with the real voice, and the phonemes that it gets."""
 
 import pytest
-from tests.support.catalogue_models import converted
+from tests.support.models.catalogue_models import converted
 
 from quorate_models import piper
 from quorate_models.phonemes import Phonemizer

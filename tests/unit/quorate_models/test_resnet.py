@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from tests.support.catalogue_models import converted
+from tests.support.models.catalogue_models import converted
 
 from quorate_models.resnet import ImageClassifier
 

@@ -1,7 +1,7 @@
 """Translation keeps the layout, and what T5 alone would drop."""
 
 import pytest
-from tests.support.catalogue_models import converted
+from tests.support.models.catalogue_models import converted
 
 from quorate_models.translate import Translator
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 
 import pytest
-from tests.support import plan_vectors
-from tests.support.published_receipts import Case, cases, file_of, finding, unpublished
+from tests.support.shares import plan_vectors
+from tests.support.verification.published_receipts import Case, cases, file_of, finding, unpublished
 
 from quorate.model.job_parts.mpc_plan import OPERATIONS, Plan
 from quorate.model.serialization.codec import decode

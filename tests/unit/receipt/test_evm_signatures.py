@@ -1,11 +1,11 @@
-"""The client counts the signatures of a receipt for an EVM as the contract does. `tests/world/test_evm.py` runs the
-contract itself."""
+"""The client counts the signatures of a receipt for an EVM as the contract does. `tests/world/ledger/test_evm.py` runs
+the contract itself."""
 
 from __future__ import annotations
 
 import pytest
 from msgspec.structs import replace
-from tests.support.ledger_world import World
+from tests.support.ledger.ledger_world import World
 from tests.support.values import made
 
 from quorate.crypto.checkpoints import ValidatorHistory

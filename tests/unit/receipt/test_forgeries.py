@@ -12,8 +12,8 @@ from typing import Any
 import msgspec
 import pytest
 from tests.support.job_town import Stream, Town
-from tests.support.receipt_forge import Forge, altered
 from tests.support.values import NO_DEMANDS, quorum
+from tests.support.verification.receipt_forge import Forge, altered
 
 from quorate.crypto.checkpoints import trust_of
 from quorate.crypto.digests import body_digest, digest, value_digest

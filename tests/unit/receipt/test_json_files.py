@@ -8,7 +8,7 @@ from pathlib import Path
 
 import cbor2
 import pytest
-from tests.support.frozen_receipts import RELEASE, verified
+from tests.support.verification.frozen_receipts import RELEASE, verified
 
 from quorate.api import error_codes
 from quorate.errors import OtherVersion

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from tests.support.answer_specimens import Signers
-from tests.support.published_answers import cases, found_anew, unpublished
-from tests.support.published_receipts import Case
+from tests.support.verification.answer_specimens import Signers
+from tests.support.verification.published_answers import cases, found_anew, unpublished
+from tests.support.verification.published_receipts import Case
 
 from quorate.errors import OtherVersion
 from quorate.receipt.service import check_service_receipt, encode_service_receipt
@@ -22,7 +22,7 @@ def test_each_has_its_outcome_step_and_reason(case: Case) -> None:
 
 
 def test_every_specimen_is_published_and_every_step_fails_in_one() -> None:
-    assert not unpublished(), "write them anew: python -m tests.support.published_answers"
+    assert not unpublished(), "write them anew: python -m tests.support.verification.published_answers"
     assert {case["step"] for case in CASES} == set(range(-1, 6))
 
 

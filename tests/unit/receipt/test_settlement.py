@@ -7,10 +7,10 @@ from typing import Any
 
 import msgspec
 import pytest
-from tests.support.forced import forced, posted, said
 from tests.support.job_town import Play, Town
-from tests.support.receipt_forge import Forge
+from tests.support.ledger.forced import forced, posted, said
 from tests.support.values import made, quorum
+from tests.support.verification.receipt_forge import Forge
 
 from quorate.crypto.digests import body_digest, digest, value_digest
 from quorate.model.assignment import Assignment

@@ -5,8 +5,8 @@ from __future__ import annotations
 import msgspec
 import pytest
 from tests.support.job_town import Town
-from tests.support.receipt_forge import Forge
 from tests.support.values import NO_DEMANDS, quorum
+from tests.support.verification.receipt_forge import Forge
 
 from quorate.crypto.digests import value_digest
 from quorate.crypto.sealing import out_key

@@ -3,8 +3,8 @@
 from types import SimpleNamespace
 
 import pytest
-from tests.support.ledger_channels import opened
-from tests.support.ledger_world import World
+from tests.support.ledger.ledger_channels import opened
+from tests.support.ledger.ledger_world import World
 from tests.support.values import TRUST
 
 from quorate.model.payments.channel import Voucher

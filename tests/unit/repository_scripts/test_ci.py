@@ -36,7 +36,7 @@ esac
 """
 LEFT_OUT = f"SKIPPED tests/test_chip.py::test_report - Skipped: {NO_EVIDENCE}"
 IDLE = '#!/bin/sh\n[ "$1" != install ] || touch "$GOBIN/cometbft" "$GOBIN/actionlint"\n'
-LATE = "FAILED tests/e2e/test_held.py::test_it - assert 3.1 < 2.0"
+LATE = "FAILED tests/e2e/jobs/test_held.py::test_it - assert 3.1 < 2.0"
 
 
 def ci(folder: Path, *runs: tuple[int, str], arguments: str = "") -> subprocess.CompletedProcess[str]:

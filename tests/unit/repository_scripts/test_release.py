@@ -13,8 +13,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from tests.support.programs.wheels import wheel
 from tests.support.repository import ROOT
-from tests.support.wheels import wheel
 
 from quorate.client.checks.installation_check import differences
 from quorate.client.proofs.endorsements import new_issuer

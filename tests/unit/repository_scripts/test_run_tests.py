@@ -33,7 +33,7 @@ PLANTED = {
     "tests/unit/test_sums.py": "def test_one(): ...\ndef test_two(): ...\ndef test_wrong(): assert False\n",
     "tests/unit/test_beside.py": MEETS.format("computing", "waiting"),
     "tests/e2e/test_network.py": "import pytest\ndef test_three(): ...\n@pytest.mark.slow\ndef test_long(): ...\n",
-    "tests/e2e/test_limits.py": "import pytest\n" + ALONE + "def test_four(): ...\n",
+    "tests/e2e/jobs/test_limits.py": "import pytest\n" + ALONE + "def test_four(): ...\n",
     "tests/world/test_long.py": "import pytest\n@pytest.mark.slow\ndef test_five(): ...\ndef test_six(): ...\n",
 }
 TOO_BUSY_ONCE = """from pathlib import Path
@@ -73,7 +73,7 @@ def test_every_test_runs_once_and_one_failure_fails_the_whole(tmp_path: Path) ->
     assert "too late" in done.stdout, "the report of the second run is shown"
     again = run(tmp_path, "--second-chance")
     assert again.returncode == 1
-    assert "does not list tests/e2e/test_kills.py::test_clock, tests/unit/test_sums.py::test_wrong" in again.stdout
+    assert "does not list tests/e2e/jobs/test_kills.py::test_clock, tests/unit/test_sums.py::test_wrong" in again.stdout
 
 
 def test_the_quick_tests_are_two_halves(tmp_path: Path) -> None:
@@ -113,7 +113,9 @@ def test_a_run_that_is_killed_fails_the_whole_without_a_second_chance(tmp_path: 
 def test_a_run_that_ends_early_gets_no_second_chance_either(tmp_path: Path, status: int) -> None:
     checkout(tmp_path)
     (tmp_path / "tests/e2e/test_busy.py").write_text(TOO_BUSY_ONCE)
-    (tmp_path / "tests/e2e/test_limits.py").write_text(f"import os, pytest\n{ALONE}def test_it(): os._exit({status})\n")
+    (tmp_path / "tests/e2e/jobs/test_limits.py").write_text(
+        f"import os, pytest\n{ALONE}def test_it(): os._exit({status})\n"
+    )
     assert run(tmp_path, "tests/e2e").returncode > 1
     assert run(tmp_path, "--second-chance").returncode == 1
 

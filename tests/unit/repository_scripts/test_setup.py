@@ -21,8 +21,8 @@ from pathlib import Path
 from types import ModuleType, SimpleNamespace
 
 import pytest
+from tests.support.fakes.loopback_index import loopback_index
 from tests.support.long_mode import FRESH, LARGE
-from tests.support.loopback_index import loopback_index
 from tests.support.patience import HUNG_S
 from tests.support.repository import ROOT
 

@@ -4,7 +4,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from tests.support.scripts import write
+from tests.support.programs.scripts import write
 
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.errors import PolicyRefused, UnsentFiles

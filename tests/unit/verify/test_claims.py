@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 from tests.support.job_town import Town
-from tests.support.ledger_world import World
+from tests.support.ledger.ledger_world import World
 from tests.support.values import made, quorum
 
 from quorate.errors import InvalidField

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import msgspec
 import pytest
-from tests.support.ledger_calls import Calls
-from tests.support.ledger_world import START_MS, World
+from tests.support.ledger.ledger_calls import Calls
+from tests.support.ledger.ledger_world import START_MS, World
 
 from quorate.crypto.digests import value_digest
 from quorate.errors import InvalidField

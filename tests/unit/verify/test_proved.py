@@ -9,10 +9,18 @@ from typing import Any
 import pytest
 import wasmtime
 from msgspec.structs import replace
-from tests.support.ledger_proofs import ASKED, RAN, STARK, ProvedDeal, proving_world, stark_job
-from tests.support.ledger_world import LIMITS, START_MS, TIMEOUTS
-from tests.support.proved_jobs import PRICES, TOO_MANY, claim_of, other_result, run_with, too_long, true_claim
+from tests.support.ledger.ledger_proofs import ASKED, RAN, STARK, ProvedDeal, proving_world, stark_job
+from tests.support.ledger.ledger_world import LIMITS, START_MS, TIMEOUTS
 from tests.support.values import made
+from tests.support.verification.proved_jobs import (
+    PRICES,
+    TOO_MANY,
+    claim_of,
+    other_result,
+    run_with,
+    too_long,
+    true_claim,
+)
 
 from quorate import errors
 from quorate.crypto.digests import blob_digest, body_digest

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from tests.support.ledger_world import World
+from tests.support.ledger.ledger_world import World
 from tests.support.value_types import samples
 
 from quorate.crypto.digests import digest

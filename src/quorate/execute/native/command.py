@@ -1,5 +1,5 @@
 """Converts a script's task into the command for its jail. Results depend on all of this, so a change may apply only to
-the unreleased edition. `tests/unit/execute/test_edition_recipe.py` checks the command from edition 2 on."""
+the unreleased edition. `tests/unit/execute/native/test_edition_recipe.py` checks the command from edition 2 on."""
 
 from __future__ import annotations
 

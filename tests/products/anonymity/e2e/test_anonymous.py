@@ -7,9 +7,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.support import guests
 from tests.support.commands import is_refused, quorate
-from tests.support.network import Network
+from tests.support.networks.network import Network
+from tests.support.programs import guests
 
 import quorate as library
 from quorate.model.serialization.codec import encode

@@ -10,11 +10,11 @@ from unittest.mock import patch
 import pytest
 from msgspec.structs import replace
 from tests.products.anonymity.world.test_notes import AMOUNT, ONLY_NOTES, ann_with, states
-from tests.support.ledger_world import seeded
+from tests.support.ledger.ledger_world import seeded
 from tests.unit.ledger.test_keys import plan
-from tests.world.anonymous import fresh
-from tests.world.customers import InnerDoor
-from tests.world.world import World, play
+from tests.world.network.anonymous import fresh
+from tests.world.simulation.customers import InnerDoor
+from tests.world.simulation.world import World, play
 
 from quorate import errors
 from quorate.api.endpoints.keys import post_keys

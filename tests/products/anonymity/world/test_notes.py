@@ -10,11 +10,11 @@ from typing import Any
 
 import pytest
 from msgspec.structs import replace
-from tests.world.anonymous import fresh
-from tests.world.customers import InnerDoor, customer
-from tests.world.tenants import Person, person, restart
-from tests.world.weather import Weather
-from tests.world.world import World, play
+from tests.world.network.anonymous import fresh
+from tests.world.network.tenants import Person, person, restart
+from tests.world.simulation.customers import InnerDoor, customer
+from tests.world.simulation.weather import Weather
+from tests.world.simulation.world import World, play
 
 from quorate import errors
 from quorate.api.endpoints import Endpoint

@@ -11,12 +11,12 @@ from random import Random
 
 import pytest
 from msgspec.structs import replace
-from tests.support.ledger_tickets import rsa_key
-from tests.world.anonymous import fresh
-from tests.world.customers import InnerDoor, customer
-from tests.world.tenants import Person, key_of, person, restart
-from tests.world.weather import Weather
-from tests.world.world import World, play
+from tests.support.ledger.ledger_tickets import rsa_key
+from tests.world.network.anonymous import fresh
+from tests.world.network.tenants import Person, key_of, person, restart
+from tests.world.simulation.customers import InnerDoor, customer
+from tests.world.simulation.weather import Weather
+from tests.world.simulation.world import World, play
 
 from quorate import errors
 from quorate.access.caller import OWNER, holder_of_ticket

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 from tests.support.commands import is_refused, quorate
-from tests.support.network import Network, running, until
-from tests.world.offices import FILES, step
+from tests.support.networks.network import Network, running, until
+from tests.world.products.offices import FILES, step
 
 from quorate.client.keys.keyring import keyring_of
 from quorate.errors import NoNetwork

@@ -15,11 +15,11 @@ from pathlib import Path
 import httpx2
 import pytest
 from tests.support.commands import is_refused, quorate
-from tests.support.dashboards import dashboard
-from tests.support.network import Network, running, until
+from tests.support.networks.dashboards import dashboard
+from tests.support.networks.network import Network, running, until
 from tests.support.policy_texts import policy_text, rule
 from tests.support.repository import ROOT
-from tests.world.offices import FILES, step
+from tests.world.products.offices import FILES, step
 
 from quorate.client.keys.keyring import pseudonym_keyring
 from quorate.home.agents import stop_agents

@@ -18,7 +18,7 @@ from urllib.request import Request, urlopen
 
 import pytest
 from tests.support.commands import is_refused, quorate
-from tests.support.network import running
+from tests.support.networks.network import running
 from tests.support.repository import ROOT
 from wasmtime import wat2wasm
 

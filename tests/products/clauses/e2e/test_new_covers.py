@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 from tests.support.commands import is_refused, quorate
-from tests.support.network import Network, running
+from tests.support.networks.network import Network, running
 
 from quorate.model.units import DAY_MS
 

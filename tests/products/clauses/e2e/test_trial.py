@@ -6,8 +6,8 @@ import json
 from pathlib import Path
 
 import pytest
-from tests.world.offices import FILES, ON_RAIN, step
-from tests.world.witnesses import PAY
+from tests.world.products.offices import FILES, ON_RAIN, step
+from tests.world.products.witnesses import PAY
 
 from quorate.cli.main import main
 

@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 from tests.support.long_mode import sample
-from tests.world.customers import InnerDoor, customer
-from tests.world.offices import FILES, Office, step
-from tests.world.test_retention import COUNTER
-from tests.world.world import World, play
+from tests.world.ledger.test_retention import COUNTER
+from tests.world.products.offices import FILES, Office, step
+from tests.world.simulation.customers import InnerDoor, customer
+from tests.world.simulation.world import World, play
 
 from quorate.api import endpoints
 from quorate.api.endpoints import Endpoint

@@ -6,9 +6,9 @@ import asyncio
 import json
 
 import pytest
-from tests.support.evidence_bundles import proved_by
-from tests.world.offices import FILES, Office, step
-from tests.world.world import World, play
+from tests.support.verification.evidence_bundles import proved_by
+from tests.world.products.offices import FILES, Office, step
+from tests.world.simulation.world import World, play
 
 from quorate.client.credentials.store import CredentialStore
 from quorate.errors import BadCredential, BadEvent, BadText, PolicyRefused, RevokedCredential

@@ -8,12 +8,12 @@ from unittest.mock import patch
 
 import pytest
 from tests.products.clauses.world.test_witnesses import SEALED, audited, parcels
-from tests.world.clock import START_MS
-from tests.world.offices import ON_RAIN
-from tests.world.recoveries import device, recovered, shared
-from tests.world.test_upgrades import releases
-from tests.world.witnesses import CAST, MOST, PAY, Insured, until
-from tests.world.world import World, play
+from tests.world.ledger.test_upgrades import releases
+from tests.world.products.offices import ON_RAIN
+from tests.world.products.recoveries import device, recovered, shared
+from tests.world.products.witnesses import CAST, MOST, PAY, Insured, until
+from tests.world.simulation.clock import START_MS
+from tests.world.simulation.world import World, play
 
 from quorate.errors import BadContract, BadEvent, BadText
 from quorate.model.responses.upgrade_views import UpgradeOrder

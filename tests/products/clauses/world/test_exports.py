@@ -16,13 +16,13 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 from tests.products.contracts.world.test_contract_calls import KEEPER
-from tests.support.memory_folder import MemoryFolder
+from tests.support.fakes.memory_folder import MemoryFolder
 from tests.support.policy_texts import ANYTHING, authority, policy_text, rule, signed_order, signed_policy
-from tests.world.guests import PROGRAM
-from tests.world.offices import Office, step
-from tests.world.test_policies import stand
-from tests.world.witnesses import CAST, PAY, Insured
-from tests.world.world import World, play
+from tests.world.jobs.test_policies import stand
+from tests.world.products.offices import Office, step
+from tests.world.products.witnesses import CAST, PAY, Insured
+from tests.world.simulation.guests import PROGRAM
+from tests.world.simulation.world import World, play
 
 from quorate.client.credentials.store import CredentialStore
 from quorate.client.keys.keyring import Keyring

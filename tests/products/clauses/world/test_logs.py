@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
-from tests.world.offices import ON_RAIN, Office, step
-from tests.world.test_retention import later, live
-from tests.world.world import World, play
+from tests.world.ledger.test_retention import later, live
+from tests.world.products.offices import ON_RAIN, Office, step
+from tests.world.simulation.world import World, play
 
 from quorate.errors import (
     BadExport,

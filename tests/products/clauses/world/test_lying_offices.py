@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 from tests.products.clauses.world.test_witnesses import SEALED, audited, parcels
-from tests.world.offices import FILES, Office, step
-from tests.world.witnesses import CAST, PAY, Insured, until
-from tests.world.world import World, play
+from tests.world.products.offices import FILES, Office, step
+from tests.world.products.witnesses import CAST, PAY, Insured, until
+from tests.world.simulation.world import World, play
 
 from quorate.errors import BadText
 from quorate.model.units import DAY_MS

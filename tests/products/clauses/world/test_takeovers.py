@@ -7,9 +7,9 @@ from unittest.mock import patch
 
 import pytest
 from msgspec.structs import replace
-from tests.world.offices import ON_RAIN, step
-from tests.world.witnesses import CAST, PAY, Insured, until
-from tests.world.world import World, play
+from tests.world.products.offices import ON_RAIN, step
+from tests.world.products.witnesses import CAST, PAY, Insured, until
+from tests.world.simulation.world import World, play
 
 from quorate.errors import BadEvent, BrokenLog, InvalidField
 from quorate.products.clauses.agent import event_intake

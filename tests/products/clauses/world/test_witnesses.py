@@ -13,13 +13,13 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 from tests.support.long_mode import sample
-from tests.world.clock import START_MS
-from tests.world.customers import InnerDoor
-from tests.world.guests import Guests
-from tests.world.offices import Office, step
-from tests.world.weather import Weather
-from tests.world.witnesses import CAST, MOST, PAY, Insured, until
-from tests.world.world import World, play
+from tests.world.products.offices import Office, step
+from tests.world.products.witnesses import CAST, MOST, PAY, Insured, until
+from tests.world.simulation.clock import START_MS
+from tests.world.simulation.customers import InnerDoor
+from tests.world.simulation.guests import Guests
+from tests.world.simulation.weather import Weather
+from tests.world.simulation.world import World, play
 
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import TRUST

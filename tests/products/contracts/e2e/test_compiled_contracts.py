@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.support.compilers import need_rust
-from tests.support.network import Network
+from tests.support.networks.network import Network
+from tests.support.programs.compilers import need_rust
 from tests.support.repository import ROOT
 from tests.support.terminal import Cli, cli_for
 

@@ -14,7 +14,7 @@ from typing import TypeVar
 
 import msgspec
 import pytest
-from tests.support.network import QUICK_REFUNDS, Network, running, until
+from tests.support.networks.network import QUICK_REFUNDS, Network, running, until
 
 from quorate import Draft, Job, Quorate
 from quorate.api import error_codes

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from tests.support.book import Book
-from tests.support.deployed import Deployed, id_of
-from tests.support.network import Network, until
-from tests.support.shipped import compiled, program_beside
+from tests.support.bytecode.deployed import Deployed, id_of
+from tests.support.bytecode.shipped import compiled, program_beside
+from tests.support.ledger.book import Book
+from tests.support.networks.network import Network, until
 
 from quorate import Job, Quorate, aconnect
 from quorate.client.client import Client

@@ -7,10 +7,10 @@ import secrets
 
 import msgspec
 import pytest
-from tests.support import wasm_contracts
-from tests.support.deployed import Deployed, id_of
-from tests.support.network import QUICK_REFUNDS, Network, until
-from tests.support.shipped import compiled, source_of
+from tests.support.bytecode import wasm_contracts
+from tests.support.bytecode.deployed import Deployed, id_of
+from tests.support.bytecode.shipped import compiled, source_of
+from tests.support.networks.network import QUICK_REFUNDS, Network, until
 
 from quorate import Job, Quorate
 from quorate.client.drafting.builder import Builder

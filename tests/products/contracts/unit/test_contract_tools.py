@@ -7,8 +7,8 @@ import shutil
 from pathlib import Path
 
 import pytest
+from tests.support.bytecode.shipped import NAMES, source_of
 from tests.support.repository import ROOT
-from tests.support.shipped import NAMES, source_of
 from tests.support.terminal import Cli, cli_for
 
 from quorate.language import reference

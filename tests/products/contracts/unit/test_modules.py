@@ -8,9 +8,9 @@ from pathlib import Path
 from random import Random
 
 import pytest
+from tests.support.bytecode.wasm_contracts import SELF, compiled, engine
 from tests.support.repository import ROOT
 from tests.support.terminal import Cli, cli_for
-from tests.support.wasm_contracts import SELF, compiled, engine
 
 from quorate import contracts
 from quorate.contracts import build_contract

@@ -8,8 +8,8 @@ from collections.abc import Awaitable, Callable
 import msgspec
 import pytest
 from tests.support.values import made
-from tests.world.genesis import WINDOW_MS
-from tests.world.world import World, play
+from tests.world.simulation.genesis import WINDOW_MS
+from tests.world.simulation.world import World, play
 
 from quorate import Job
 from quorate.errors import InvalidField, JobRejected, PolicyRefused, StateConflict

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 from tests.support.commands import quorate
 from tests.support.e2e_fixtures import *  # noqa: F403
-from tests.support.native import native_visible
-from tests.support.network import running, until
+from tests.support.networks.network import running, until
+from tests.support.programs.native import native_visible
 
 SMALLEST = ("whisper-tiny", "piper-tts", "t5-small", "all-minilm-l6-v2", "smollm2-135m", "resnet18")
 

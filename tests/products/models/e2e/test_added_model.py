@@ -3,8 +3,8 @@
 import json
 
 import pytest
+from tests.support.models.tiny_encoder import WIDTH, write_encoder
 from tests.support.terminal import cli_for
-from tests.support.tiny_encoder import WIDTH, write_encoder
 
 import quorate
 from quorate import errors

@@ -11,7 +11,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 from PIL import Image
-from tests.support.recordings import encoded
+from tests.support.models.recordings import encoded
 from tests.support.terminal import cli_for
 
 import quorate

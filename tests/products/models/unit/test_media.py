@@ -11,7 +11,7 @@ import av
 import numpy as np
 import pytest
 from PIL import Image
-from tests.support.recordings import encoded
+from tests.support.models.recordings import encoded
 
 from quorate.errors import MissingExtra, TooLarge, UnreadableFile
 from quorate.execute.functions.catalogue import catalogue

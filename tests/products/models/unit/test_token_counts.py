@@ -5,7 +5,7 @@ import sys
 from types import SimpleNamespace
 
 import pytest
-from tests.support.catalogue_models import converted
+from tests.support.models.catalogue_models import converted
 
 from quorate.errors import InvalidField
 from quorate.execute.functions.catalogue import catalogue

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import numpy as np
 import pytest
-from tests.support.catalogue_models import converted
+from tests.support.models.catalogue_models import converted
 
 from quorate_models.piper import Speaker
 from quorate_models.transcripts import parse

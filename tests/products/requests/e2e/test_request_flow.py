@@ -6,9 +6,9 @@ import shutil
 from pathlib import Path
 
 import pytest
-from tests.support.answer_scenes import approve, build_request, hold, publish, read_zip
-from tests.support.native import native_visible
+from tests.support.programs.native import native_visible
 from tests.support.terminal import cli_for
+from tests.support.verification.answer_scenes import approve, build_request, hold, publish, read_zip
 
 from quorate.bundle.format import sha256_of
 from quorate.cli.terminal import foreground

@@ -6,8 +6,8 @@ import zipfile
 from pathlib import Path
 
 import pytest
-from tests.support.native import STORE, native_visible
-from tests.support.scripts import write
+from tests.support.programs.native import STORE, native_visible
+from tests.support.programs.scripts import write
 from tests.support.terminal import cli_for
 
 from quorate.bundle.writer import write_bundle

@@ -4,7 +4,7 @@ import zipfile
 from types import SimpleNamespace
 
 import pytest
-from tests.support.bundle_specimens import with_remarks
+from tests.support.verification.bundle_specimens import with_remarks
 
 from quorate.bundle.format import CondaFile, InputFile, NativeRuntime, WheelFile, decode_recipe, sha256_of
 from quorate.errors import PolicyRefused

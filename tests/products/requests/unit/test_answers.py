@@ -10,9 +10,9 @@ from types import SimpleNamespace
 
 import msgspec
 import pytest
-from tests.support.answer_scenes import approve, build_request, hold, publish, read_zip
-from tests.support.bundle_specimens import KEY, STRANGER, forged, packed, without
 from tests.support.terminal import cli_for
+from tests.support.verification.answer_scenes import approve, build_request, hold, publish, read_zip
+from tests.support.verification.bundle_specimens import KEY, STRANGER, forged, packed, without
 
 from quorate.bundle import command as reader
 from quorate.bundle.format import sha256_of

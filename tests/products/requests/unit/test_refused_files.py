@@ -6,9 +6,9 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from tests.support.answer_scenes import approve, build_request, hold, publish, read_zip
-from tests.support.bundle_specimens import KEY
 from tests.support.terminal import cli_for
+from tests.support.verification.answer_scenes import approve, build_request, hold, publish, read_zip
+from tests.support.verification.bundle_specimens import KEY
 
 from quorate.bundle.signatures import did_of_key
 from quorate.errors import BadBundle, InvalidField, PolicyRefused

@@ -8,9 +8,9 @@ from types import SimpleNamespace
 
 import httpx2
 import pytest
-from tests.support.answer_scenes import build_request, hold, publish
-from tests.support.dashboards import words
+from tests.support.networks.dashboards import words
 from tests.support.terminal import cli_for
+from tests.support.verification.answer_scenes import build_request, hold, publish
 
 from quorate.bundle.format import sha256_of
 from quorate.bundle.signatures import did_of_key

@@ -10,9 +10,9 @@ import msgspec
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from msgspec.structs import replace
-from tests.support.answer_scenes import approve, build_request, hold, publish
-from tests.support.bundle_specimens import KEY, packed
 from tests.support.terminal import cli_for
+from tests.support.verification.answer_scenes import approve, build_request, hold, publish
+from tests.support.verification.bundle_specimens import KEY, packed
 
 from quorate.bundle.format import RELEASE_RECORD, encode_document
 from quorate.errors import BadBundle, PolicyRefused, StaleText, UnknownData, WrongKey

@@ -21,10 +21,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.support.native import STORE, native_visible
-from tests.support.network import children, until
+from tests.support.networks.network import children, until
+from tests.support.networks.sites import COMMAND_S, answer, homes, invitation, unused_address
+from tests.support.programs.native import STORE, native_visible
 from tests.support.repository import ROOT
-from tests.support.sites import COMMAND_S, answer, homes, invitation, unused_address
 
 from quorate import Job, connect
 from quorate.execute.machine_report import machine_report

@@ -10,8 +10,8 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from tests.support.native import native_visible
-from tests.support.network import Network, running
+from tests.support.networks.network import Network, running
+from tests.support.programs.native import native_visible
 
 from quorate.cli.command_tree import app
 from quorate.errors import BadScript

@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 from tests.support.commands import quorate
 from tests.support.long_mode import long_mode_only
-from tests.support.network import Network, running
+from tests.support.networks.network import Network, running
 from tests.support.repository import ROOT
 
 RING = ROOT / "examples/services/ring/ring.wasm"

@@ -14,10 +14,10 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
-from tests.support.apps import COUNTER
 from tests.support.commands import quorate
-from tests.support.network import Network, content_of, files_below, until
-from tests.support.packets import captured, packets
+from tests.support.fakes.apps import COUNTER
+from tests.support.networks.network import Network, content_of, files_below, until
+from tests.support.networks.packets import captured, packets
 
 from quorate.cli.command_tree import app
 from quorate.errors import JobFailed, WorldError

@@ -11,7 +11,7 @@ from unittest.mock import Mock
 
 import pytest
 from packaging.specifiers import SpecifierSet
-from tests.support.wheels import wheel
+from tests.support.programs.wheels import wheel
 
 from quorate.environments.pure import package, wheels
 from quorate.environments.pure.importing_script import Importer

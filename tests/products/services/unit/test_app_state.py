@@ -9,7 +9,7 @@ from unittest.mock import patch
 
 import pytest
 from msgspec.structs import replace
-from tests.support.apps import NO_STATE, wasi_release
+from tests.support.fakes.apps import NO_STATE, wasi_release
 from tests.support.long_mode import seeds
 
 from quorate.errors import MalformedBytes

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from msgspec.structs import replace
-from tests.support.apps import web_call
+from tests.support.fakes.apps import web_call
 
 from quorate.execute.wasm.wasi.meter import GuestStopped
 from quorate.model.services.web import WebHeader, WebReply

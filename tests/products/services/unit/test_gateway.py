@@ -15,8 +15,8 @@ from typing import Any
 
 import pytest
 from msgspec.structs import astuple
-from tests.support.api_certificates import api_certificate
 from tests.support.long_mode import sample
+from tests.support.transport.api_certificates import api_certificate
 
 from quorate.api.bodies import SharedBytes
 from quorate.api.rest import listen_unix

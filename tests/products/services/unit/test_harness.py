@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
-from tests.support.apps import NO_STATE, web_call
-from tests.support.runtimes import SHELF, needs_runtime
+from tests.support.fakes.apps import NO_STATE, web_call
+from tests.support.programs.runtimes import SHELF, needs_runtime
 
 from quorate.execute.pool.placement import PoolSettings
 from quorate.products.services.client.release_builder import PackedRelease, PackOptions, packed

@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
-from tests.support.apps import COUNTER, NO_STATE, UnjailedApps, wasi_release, web_call
-from tests.support.compilers import need_go
+from tests.support.fakes.apps import COUNTER, NO_STATE, UnjailedApps, wasi_release, web_call
 from tests.support.long_mode import long_mode_only
-from tests.support.meshes import until
+from tests.support.programs.compilers import need_go
+from tests.support.transport.meshes import until
 
 from quorate.errors import WorldError
 from quorate.execute.pool.placement import PoolSettings

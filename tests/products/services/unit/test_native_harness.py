@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from tests.support.native import native_visible
+from tests.support.programs.native import native_visible
 
 from quorate.hosting.head_chain import build_first_head
 from quorate.hosting.keys import ServiceKey

@@ -7,9 +7,9 @@ from textwrap import indent
 
 import pytest
 from msgspec.structs import replace
-from tests.support.locking import OLDER, OURS, Locked, isolated_project  # noqa: F401
-from tests.support.scripts import write
-from tests.support.wheels import wheel
+from tests.support.programs.locking import OLDER, OURS, Locked, isolated_project  # noqa: F401
+from tests.support.programs.scripts import write
+from tests.support.programs.wheels import wheel
 
 from quorate.environments.projects.project_files import ProjectFiles
 from quorate.environments.pure import wheels

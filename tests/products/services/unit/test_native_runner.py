@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
-from tests.support.emulated import IS_EMULATED, emulated
-from tests.support.native import native_visible
-from tests.support.wheels import wheel
+from tests.support.programs.emulated import IS_EMULATED, emulated
+from tests.support.programs.native import native_visible
+from tests.support.programs.wheels import wheel
 
 from quorate.errors import WorldError
 from quorate.execute.limits.resident_memory import ResidentMemory

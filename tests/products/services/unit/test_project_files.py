@@ -12,9 +12,9 @@ from collections.abc import Iterator
 import bcrypt
 import pytest
 from msgspec.structs import replace
-from tests.support.apps import NO_STATE, wasi_release, web_call
+from tests.support.fakes.apps import NO_STATE, wasi_release, web_call
 from tests.support.long_mode import seeds
-from tests.support.runtimes import SHELF, needs_runtime
+from tests.support.programs.runtimes import SHELF, needs_runtime
 
 from quorate.execute.engine import Limits, Task
 from quorate.execute.pool.placement import PoolSettings

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 from msgspec.structs import replace
-from tests.support.answer_specimens import MEMBERS, STRANGER, Signers
-from tests.support.ledger_services import FALSE_QUORUMS, TERMS, Hosted, hosts, signatures
+from tests.support.ledger.ledger_services import FALSE_QUORUMS, TERMS, Hosted, hosts, signatures
 from tests.support.values import made
+from tests.support.verification.answer_specimens import MEMBERS, STRANGER, Signers
 
 from quorate.crypto import merkle
 from quorate.crypto.batch import sign_bodies

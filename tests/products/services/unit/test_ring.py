@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 from msgspec.structs import replace
-from tests.support.apps import NO_STATE, UnjailedApps, web_call
+from tests.support.fakes.apps import NO_STATE, UnjailedApps, web_call
 from tests.support.repository import ROOT
 
 from quorate.model.services.web import TICKS_HEADER, header_of

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 from msgspec.structs import replace
-from tests.support.ledger_services import Hosted, hosts, signatures, slot_key
+from tests.support.ledger.ledger_services import Hosted, hosts, signatures, slot_key
 from tests.support.values import made
 
 from quorate.crypto.digests import digest, value_digest

@@ -11,9 +11,9 @@ from tempfile import TemporaryDirectory
 
 import pytest
 from msgspec.structs import replace
-from tests.support.apps import UnjailedApps
+from tests.support.fakes.apps import UnjailedApps
 from tests.support.values import made
-from tests.world.releases import world_app
+from tests.world.products.releases import world_app
 
 from quorate.errors import BadScript, InvalidField
 from quorate.hosting.head_chain import build_first_head

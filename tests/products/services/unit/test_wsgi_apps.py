@@ -7,8 +7,8 @@ from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
 import pytest
-from tests.support.apps import NO_STATE, web_call
-from tests.support.runtimes import SHELF, needs_runtime
+from tests.support.fakes.apps import NO_STATE, web_call
+from tests.support.programs.runtimes import SHELF, needs_runtime
 
 from quorate.execute.pool.placement import PoolSettings
 from quorate.hosting.merkle_dag import read_listing

@@ -9,10 +9,10 @@ import pytest
 from msgspec.structs import replace
 from tests.products.services.world.test_service_owners import DAY, owned, services_of
 from tests.products.services.world.test_services import hosted, now_s, visitors
-from tests.support.scripted_apps import NATIVE, AppScript
-from tests.world.hosts import WorldService, opened
-from tests.world.releases import world_app
-from tests.world.world import World
+from tests.support.fakes.scripted_apps import NATIVE, AppScript
+from tests.world.products.hosts import WorldService, opened
+from tests.world.products.releases import world_app
+from tests.world.simulation.world import World
 
 from quorate.errors import WrongResult
 from quorate.model.services.service_slot import SlotDecision

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 from tests.products.services.world.test_service_owners import book, owned
-from tests.support.scripted_apps import NATIVE
-from tests.world.releases import world_app
-from tests.world.world import World
+from tests.support.fakes.scripted_apps import NATIVE
+from tests.world.products.releases import world_app
+from tests.world.simulation.world import World
 
 from quorate import errors
 from quorate.products.services.client.release_builder import NativeChoice, PackOptions, RepackableRelease, packed

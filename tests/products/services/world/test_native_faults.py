@@ -8,13 +8,13 @@ from itertools import product
 import pytest
 from msgspec.structs import replace
 from tests.products.services.world.test_services import hosted, now_s, with_liar
+from tests.support.fakes.scripted_apps import AppScript
 from tests.support.long_mode import sample, seeds
-from tests.support.scripted_apps import AppScript
-from tests.world.hosts import visit
-from tests.world.lying_hosts import LyingHost
-from tests.world.native_visits import NativeVisits
-from tests.world.weather import Weather
-from tests.world.world import World
+from tests.world.products.hosts import visit
+from tests.world.products.lying_hosts import LyingHost
+from tests.world.products.native_visits import NativeVisits
+from tests.world.simulation.weather import Weather
+from tests.world.simulation.world import World
 
 from quorate.products.services.node.host import replica
 from quorate.products.services.rules.slot_execution import UNDONE

@@ -11,9 +11,9 @@ import pytest
 from msgspec.structs import replace
 from tests.products.services.world.test_proxy import LIE, get, nearest
 from tests.products.services.world.test_services import hosted
-from tests.support.scripted_apps import AppScript
-from tests.world.native_visits import NativeVisits
-from tests.world.world import World
+from tests.support.fakes.scripted_apps import AppScript
+from tests.world.products.native_visits import NativeVisits
+from tests.world.simulation.world import World
 
 from quorate.model.serialization.codec import Value
 from quorate.model.services.service_reads import ReadServed

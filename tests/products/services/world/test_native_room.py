@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 from msgspec.structs import replace
-from tests.support.scripted_apps import NATIVE, AppScript
-from tests.world.apps import WorldApp
-from tests.world.hosts import opened
-from tests.world.world import World, play
+from tests.support.fakes.scripted_apps import NATIVE, AppScript
+from tests.world.products.apps import WorldApp
+from tests.world.products.hosts import opened
+from tests.world.simulation.world import World, play
 
 from quorate.errors import DiskFull
 from quorate.execute.packages.file_store import PackageFiles

@@ -13,10 +13,10 @@ from typing import Any, ClassVar
 import pytest
 from msgspec.structs import replace
 from tests.support.values import made
-from tests.world.genesis import FOUNDER
-from tests.world.hosts import WorldService, opened, visit
-from tests.world.weather import Weather
-from tests.world.world import Story, World, play
+from tests.world.products.hosts import WorldService, opened, visit
+from tests.world.simulation.genesis import FOUNDER
+from tests.world.simulation.weather import Weather
+from tests.world.simulation.world import Story, World, play
 
 from quorate.crypto import merkle
 from quorate.crypto.digests import digest, value_digest

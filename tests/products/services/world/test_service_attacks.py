@@ -10,8 +10,8 @@ from msgspec.structs import replace
 from tests.products.services.world.test_service_money import change
 from tests.products.services.world.test_services import hosted
 from tests.support.values import made
-from tests.world.hosts import WorldService, opened
-from tests.world.world import World
+from tests.world.products.hosts import WorldService, opened
+from tests.world.simulation.world import World
 
 from quorate.crypto.digests import blob_digest, value_digest
 from quorate.errors import MalformedBytes, NotServing

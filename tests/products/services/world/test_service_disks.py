@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 from tests.products.services.world.test_services import hosted
-from tests.world.computers import Computer
-from tests.world.genesis import FOUNDER
-from tests.world.hosts import WorldService, opened, visit
-from tests.world.test_restore import restore
-from tests.world.world import World
+from tests.world.network.test_restore import restore
+from tests.world.products.hosts import WorldService, opened, visit
+from tests.world.simulation.computers import Computer
+from tests.world.simulation.genesis import FOUNDER
+from tests.world.simulation.world import World
 
 from quorate.crypto.digests import value_digest
 from quorate.model.serialization.codec import encode, type_tag

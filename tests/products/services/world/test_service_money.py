@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 from tests.support.values import made
-from tests.world.genesis import FOUNDER
-from tests.world.hosts import WorldService, opened
-from tests.world.world import World, play
+from tests.world.products.hosts import WorldService, opened
+from tests.world.simulation.genesis import FOUNDER
+from tests.world.simulation.world import World, play
 
 from quorate.api.endpoints.drain import LEAVING
 from quorate.errors import JobsUnderWay

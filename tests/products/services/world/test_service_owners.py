@@ -14,11 +14,11 @@ from unittest.mock import patch
 import pytest
 from msgspec.structs import replace
 from starlette.datastructures import ImmutableMultiDict
-from tests.world.apps import WorldApp
-from tests.world.recoveries import device, recovered, shared
-from tests.world.releases import world_app
-from tests.world.tenants import person
-from tests.world.world import Story, World, play
+from tests.world.network.tenants import person
+from tests.world.products.apps import WorldApp
+from tests.world.products.recoveries import device, recovered, shared
+from tests.world.products.releases import world_app
+from tests.world.simulation.world import Story, World, play
 
 from quorate import errors
 from quorate.client.transport.api_client import ApiClient

@@ -11,8 +11,8 @@ import pytest
 from msgspec.structs import replace
 from starlette.datastructures import ImmutableMultiDict
 from tests.products.services.world.test_service_owners import book, owned, seated
-from tests.world.apps import WorldApp
-from tests.world.world import World
+from tests.world.products.apps import WorldApp
+from tests.world.simulation.world import World
 
 from quorate import errors
 from quorate.dashboard.jinja_pages import html_of

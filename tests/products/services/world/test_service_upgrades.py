@@ -12,10 +12,10 @@ from tests.products.services.world.test_proxy import front_of
 from tests.products.services.world.test_service_attacks import lead_by_hand
 from tests.products.services.world.test_service_money import change, until
 from tests.products.services.world.test_service_owners import ONE, TWO, book, owned, services_of
-from tests.support.ledger_world import seeded
-from tests.world.hosts import WorldService, opened, visit
-from tests.world.test_organisation_caps import upgrade
-from tests.world.world import World
+from tests.support.ledger.ledger_world import seeded
+from tests.world.network.test_organisation_caps import upgrade
+from tests.world.products.hosts import WorldService, opened, visit
+from tests.world.simulation.world import World
 
 from quorate import errors
 from quorate.execute.limits.allowance import Cap

@@ -9,11 +9,11 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 from tests.support.long_mode import sample, seeds
-from tests.world.genesis import FOUNDER, STAKE_MICRO
-from tests.world.hosts import WorldService, opened, visit
-from tests.world.lying_hosts import LyingHost
-from tests.world.weather import Weather
-from tests.world.world import Story, World, play
+from tests.world.products.hosts import WorldService, opened, visit
+from tests.world.products.lying_hosts import LyingHost
+from tests.world.simulation.genesis import FOUNDER, STAKE_MICRO
+from tests.world.simulation.weather import Weather
+from tests.world.simulation.world import Story, World, play
 
 from quorate.crypto.digests import digest
 from quorate.errors import NotServing

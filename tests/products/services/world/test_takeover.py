@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 from tests.products.services.world.test_service_money import until
 from tests.products.services.world.test_service_owners import book, owned, seated
-from tests.world.apps import FUEL, WorldApp, count_in
-from tests.world.releases import world_app
-from tests.world.world import World
+from tests.world.products.apps import FUEL, WorldApp, count_in
+from tests.world.products.releases import world_app
+from tests.world.simulation.world import World
 
 from quorate import errors
 from quorate.hosting.merkle_dag import Pieces, put_folder, read_file, walk_files

@@ -7,11 +7,11 @@ from random import Random
 
 import pytest
 from msgspec.structs import replace
-from tests.support.scripted_apps import NATIVE, AppScript
+from tests.support.fakes.scripted_apps import NATIVE, AppScript
 from tests.support.values import made
-from tests.world.genesis import FOUNDER
-from tests.world.hosts import WorldService, opened, visit
-from tests.world.world import World, play
+from tests.world.products.hosts import WorldService, opened, visit
+from tests.world.simulation.genesis import FOUNDER
+from tests.world.simulation.world import World, play
 
 from quorate.errors import InvalidField
 from quorate.execute.engine import OUTPUT_BYTES_MAX

@@ -6,7 +6,7 @@ import re
 import subprocess
 
 import pytest
-from tests.support.opacus_python import PYTHONPATH, install_python
+from tests.support.models.opacus_python import PYTHONPATH, install_python
 from tests.support.repository import ROOT
 
 from quorate.client.pseudonyms import new_pseudonym

@@ -13,11 +13,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.support.capture import read_wire_log
-from tests.support.dashboards import dashboard
-from tests.support.native import native_visible
-from tests.support.network import Network
+from tests.support.networks.dashboards import dashboard
+from tests.support.networks.network import Network
+from tests.support.programs.native import native_visible
 from tests.support.repository import ROOT
+from tests.support.transport.capture import read_wire_log
 
 from quorate.api.error_codes import exit_code
 from quorate.cli.main import main

@@ -15,7 +15,7 @@ from statistics import mean
 from typing import Any
 
 import pytest
-from tests.support.network import Network
+from tests.support.networks.network import Network
 from tests.support.repository import ROOT
 
 from quorate.cli.main import main

@@ -14,11 +14,10 @@ pytest.importorskip("numpy", reason="shares need the extra [shares]")
 
 import numpy as np
 from msgspec.structs import replace
-from tests.support import rogue_party, snapshot_provider
-from tests.support.capture import read_wire_log
 from tests.support.long_mode import LONG
-from tests.support.network import QUICK_REFUNDS, Network, is_gone, until
-from tests.support.sessions import (
+from tests.support.networks import rogue_party, snapshot_provider
+from tests.support.networks.network import QUICK_REFUNDS, Network, is_gone, until
+from tests.support.shares.sessions import (
     AFTER_THE_WORK,
     ANSWER,
     ATTEMPTS,
@@ -30,6 +29,7 @@ from tests.support.sessions import (
     plan_of,
     small_job,
 )
+from tests.support.transport.capture import read_wire_log
 
 from quorate import Quorate
 from quorate.errors import CohortTooLarge, SessionFailed, WorldError

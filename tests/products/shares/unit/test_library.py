@@ -8,7 +8,7 @@ import pytest
 
 np = pytest.importorskip("numpy", reason="needs the extra shares")
 
-from tests.support.share_runs import ends_of, outputs_of  # noqa: E402
+from tests.support.shares.share_runs import ends_of, outputs_of  # noqa: E402
 
 import quorate.shares as qs  # noqa: E402
 from quorate.errors import BadTable, InvalidField  # noqa: E402

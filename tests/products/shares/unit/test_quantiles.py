@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import numpy as np
 import pytest
-from tests.support.share_runs import ends_of, outputs_of
+from tests.support.shares.share_runs import ends_of, outputs_of
 
 import quorate.shares as qs
 from quorate.errors import BadPlan, NotOnShares

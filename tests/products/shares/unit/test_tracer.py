@@ -12,7 +12,7 @@ import pytest
 pytest.importorskip("numpy", reason="needs the extra [shares]")
 
 import numpy as np
-from tests.support.share_programs import by_three, operations_of
+from tests.support.shares.share_programs import by_three, operations_of
 
 import quorate.shares as qs
 from quorate.errors import BadPlan, BadTable, CouldOverflow, InvalidField, NotOnShares, SecretInPython, WrongArguments

@@ -19,12 +19,12 @@ pytest.importorskip("numpy", reason="needs the extra [shares]")
 import numpy as np
 from tests.support.long_mode import sample
 from tests.support.repository import ROOT
-from tests.support.sessions import lying
-from tests.support.share_liars import LIARS, wrong_result
-from tests.world.owner_jobs import LEFT, PRODUCT, RIGHT, XS, Round, study
-from tests.world.share_jobs import state_of
-from tests.world.test_retention import restart
-from tests.world.world import World, play
+from tests.support.shares.sessions import lying
+from tests.support.shares.share_liars import LIARS, wrong_result
+from tests.world.ledger.test_retention import restart
+from tests.world.products.owner_jobs import LEFT, PRODUCT, RIGHT, XS, Round, study
+from tests.world.products.share_jobs import state_of
+from tests.world.simulation.world import World, play
 
 import quorate.shares as qs
 from quorate import errors

@@ -15,7 +15,7 @@ from quorate.products.shares.node.engine import PartyHost
 pytest.importorskip("numpy", reason="shares need the extra [shares]")
 
 from msgspec.structs import replace
-from tests.support.sessions import (
+from tests.support.shares.sessions import (
     AFTER_THE_WORK,
     ANSWER,
     ATTEMPTS,
@@ -32,8 +32,8 @@ from tests.support.sessions import (
     plan_of,
     small_job,
 )
-from tests.support.share_liars import adding, first_coin_of_a_check, moved, once
-from tests.world.world import World, play
+from tests.support.shares.share_liars import adding, first_coin_of_a_check, moved, once
+from tests.world.simulation.world import World, play
 
 from quorate.client.draft import Draft
 from quorate.errors import CohortTooLarge, InvalidField, SessionFailed

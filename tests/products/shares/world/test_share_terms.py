@@ -16,12 +16,12 @@ from quorate.products.shares.node.engine import PartyHost
 pytest.importorskip("numpy", reason="needs the extra [shares]")
 
 from tests.support.long_mode import sample
-from tests.support.share_liars import wrong_result
+from tests.support.shares.share_liars import wrong_result
 from tests.support.values import NO_DEMANDS, made, quorum
-from tests.world.share_jobs import ANSWER, PLAN, THREE, earned, product, state_of
-from tests.world.test_retention import blobs, later, live, restart
-from tests.world.weather import Weather
-from tests.world.world import World, play
+from tests.world.ledger.test_retention import blobs, later, live, restart
+from tests.world.products.share_jobs import ANSWER, PLAN, THREE, earned, product, state_of
+from tests.world.simulation.weather import Weather
+from tests.world.simulation.world import World, play
 
 from quorate.errors import (
     BadPlan,

@@ -7,7 +7,7 @@ import os
 import struct
 from pathlib import Path
 
-from tests.support.capture import Recorder, Tee, read_wire_log, shared_windows
+from tests.support.transport.capture import Recorder, Tee, read_wire_log, shared_windows
 
 
 def test_one_window_is_found_at_every_alignment() -> None:

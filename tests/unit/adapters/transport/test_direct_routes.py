@@ -6,7 +6,7 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
-from tests.support.meshes import NETWORK_ID, identity, node, nodes
+from tests.support.transport.meshes import NETWORK_ID, identity, node, nodes
 
 from quorate.adapters.transport import direct_mesh
 from quorate.adapters.transport.address_book import AddressBook

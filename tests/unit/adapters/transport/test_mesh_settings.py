@@ -7,8 +7,8 @@ import time
 from pathlib import Path
 
 import pytest
-from tests.support.certificates import Network
-from tests.support.meshes import NETWORK_ID, identity, node
+from tests.support.transport.certificates import Network
+from tests.support.transport.meshes import NETWORK_ID, identity, node
 
 from quorate.adapters.transport.key_names import Channel, KeyNames
 from quorate.adapters.transport.limits import check_room

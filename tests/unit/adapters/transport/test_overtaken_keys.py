@@ -6,7 +6,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from tests.world.genesis import identity_of
+from tests.world.simulation.genesis import identity_of
 
 from quorate.adapters.transport import direct_mesh, hubs, relayed_frames
 from quorate.adapters.transport.hubs import SpokeRoutes

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 from tests.soak.panics import list_harmful_panics
-from tests.support.meshes import panic
+from tests.support.transport.meshes import panic
 
 from quorate.adapters.transport.zenoh_session import LIVE_PANIC, _in_thread
 from quorate.errors import WorldError

@@ -6,7 +6,7 @@ import os
 from unittest.mock import Mock
 
 import pytest
-from tests.support.meshes import NETWORK_ID, identity, node, nodes
+from tests.support.transport.meshes import NETWORK_ID, identity, node, nodes
 
 from quorate.adapters.transport.hubs import SpokeRoutes
 from quorate.adapters.transport.key_names import Channel

@@ -5,7 +5,7 @@ from __future__ import annotations
 from unittest.mock import Mock
 
 import pytest
-from tests.support.meshes import NETWORK_ID, identity
+from tests.support.transport.meshes import NETWORK_ID, identity
 
 from quorate.adapters.transport import mesh_base
 from quorate.adapters.transport.mesh_base import PROOF_VALID_S, SecondCopyDetector

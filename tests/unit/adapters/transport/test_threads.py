@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable
 
 import pytest
-from tests.support.meshes import until
+from tests.support.transport.meshes import until
 
 from quorate.adapters.transport.send_queue import QUEUE_BYTES_MAX, STRAIGHT_BYTES_MAX, PeerQueue
 from quorate.adapters.transport.zenoh import HandlerQueue

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from tests.support.scripts import write
+from tests.support.programs.scripts import write
 
 from quorate.cli.hosts import agent, messages
 from quorate.cli.hosts import connection as transfers

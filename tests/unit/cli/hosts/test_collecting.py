@@ -6,8 +6,8 @@ import os
 from pathlib import Path
 
 import pytest
-from tests.support.bundle_specimens import FROZEN, files_of, forged, packed, signature_of
-from tests.support.scripts import write
+from tests.support.programs.scripts import write
+from tests.support.verification.bundle_specimens import FROZEN, files_of, forged, packed, signature_of
 
 from quorate.bundle.verify import verify_bundle
 from quorate.cli.hosts import following, messages

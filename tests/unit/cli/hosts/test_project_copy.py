@@ -4,7 +4,7 @@ import os
 from pathlib import Path
 
 import pytest
-from tests.support.scripts import write
+from tests.support.programs.scripts import write
 
 from quorate.cli.hosts import project_copy
 from quorate.cli.hosts.project_copy import HostFiles

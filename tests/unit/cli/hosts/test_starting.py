@@ -5,8 +5,8 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from tests.support.bundle_specimens import FROZEN
-from tests.support.scripts import write
+from tests.support.programs.scripts import write
+from tests.support.verification.bundle_specimens import FROZEN
 
 from quorate.cli.hosts import following, starting
 from quorate.cli.hosts.messages import Order

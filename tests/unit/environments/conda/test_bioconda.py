@@ -10,8 +10,8 @@ from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 import rattler
 from msgspec.structs import replace
-from tests.support.conda_archives import Member, build_conda
-from tests.support.listed_channel import record, write_channel
+from tests.support.fakes.listed_channel import record, write_channel
+from tests.support.programs.conda_archives import Member, build_conda
 
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.environments.conda import summary

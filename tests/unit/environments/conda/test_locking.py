@@ -15,9 +15,9 @@ from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from unittest.mock import AsyncMock
 
 import pytest
-from tests.support.listed_channel import record, write_channel
-from tests.support.r_notebooks import r_notebook
-from tests.support.r_repositories import COMMIT, OwnLibrary, pack_source, serve_repositories
+from tests.support.fakes.listed_channel import record, write_channel
+from tests.support.fakes.r_repositories import COMMIT, OwnLibrary, pack_source, serve_repositories
+from tests.support.programs.r_notebooks import r_notebook
 
 from quorate.environments.conda import omitted_bounds, source_packages, summary
 from quorate.environments.conda.locking import lock_conda

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from tests.support import wasm_contracts
-from tests.support.wasm_contracts import ANSWER_AT, ARGUMENTS_AT, CONTEXT, CYCLES, PLACES, call, contract, one
+from tests.support.bytecode import wasm_contracts
+from tests.support.bytecode.wasm_contracts import ANSWER_AT, ARGUMENTS_AT, CONTEXT, CYCLES, PLACES, call, contract, one
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import TooLarge, UnknownFunction, WrongArguments

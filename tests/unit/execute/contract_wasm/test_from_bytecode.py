@@ -5,8 +5,8 @@ from __future__ import annotations
 from random import Random
 
 import pytest
+from tests.support.bytecode.wasm_contracts import engine
 from tests.support.repository import ROOT
-from tests.support.wasm_contracts import engine
 from tests.unit.execute.contracts import test_cycles
 
 from quorate.errors import BadContract, InvalidField, MalformedModule

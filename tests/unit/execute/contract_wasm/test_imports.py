@@ -7,7 +7,7 @@ from random import Random
 import pytest
 from blake3 import blake3
 from nacl.signing import SigningKey
-from tests.support.wasm_contracts import PLACES, SELF, SENDER, call, contract, one
+from tests.support.bytecode.wasm_contracts import PLACES, SELF, SENDER, call, contract, one
 
 from quorate.execute.contract_wasm import abi
 from quorate.language import reference

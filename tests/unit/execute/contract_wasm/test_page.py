@@ -10,10 +10,10 @@ from random import Random
 from types import ModuleType
 
 import pytest
-from tests.support.contracts import Contracted
-from tests.support.import_table import PAGE, with_table
+from tests.support.bytecode.contracts import Contracted
+from tests.support.bytecode.import_table import PAGE, with_table
+from tests.support.bytecode.wasm_contracts import SELF, compiled, declaration, engine
 from tests.support.repository import ROOT
-from tests.support.wasm_contracts import SELF, compiled, declaration, engine
 
 from quorate.execute.contract_wasm import abi
 from quorate.execute.contract_wasm.declaration import declare

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 from msgspec.structs import replace
-from tests.support.i32_modules import agreed, translate, wasm
-from tests.support.wide_modules import large_module
+from tests.support.bytecode.i32_modules import agreed, translate, wasm
+from tests.support.bytecode.wide_modules import large_module
 
 import quorate.proofs as qp
 from quorate.client.drafting.bytecode import applied

@@ -9,7 +9,7 @@ from hashlib import sha256
 
 import pytest
 from blake3 import blake3
-from tests.support.i32_modules import BINARY, UNARY, RandomModule, agreed, run, translate, wasm
+from tests.support.bytecode.i32_modules import BINARY, UNARY, RandomModule, agreed, run, translate, wasm
 from tests.support.long_mode import FRESH, LONG
 from tests.support.repository import ROOT
 

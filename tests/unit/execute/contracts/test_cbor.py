@@ -7,7 +7,7 @@ from typing import Any
 
 import cbor2
 import pytest
-from tests.support.contracts import Contracted
+from tests.support.bytecode.contracts import Contracted
 
 from quorate.language.host import CallStatus
 from quorate.language.opcodes import CELL_MAX, CELL_MIN, Trap

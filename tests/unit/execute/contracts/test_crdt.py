@@ -9,7 +9,7 @@ from typing import Any
 
 import cbor2
 import pytest
-from tests.support.contracts import Contracted
+from tests.support.bytecode.contracts import Contracted
 from tests.support.long_mode import sample
 
 from quorate.execute.contracts.engines import CallEngine

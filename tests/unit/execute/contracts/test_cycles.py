@@ -6,7 +6,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 import pytest
-from tests.support.contracts import CONTEXT, Contracted
+from tests.support.bytecode.contracts import CONTEXT, Contracted
 
 from quorate.language.assembler import assemble
 from quorate.language.host import Argument, Call, CallEnd, CallStatus

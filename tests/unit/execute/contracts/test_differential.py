@@ -7,8 +7,8 @@ import random
 from collections.abc import Iterator
 
 import pytest
-from tests.support.checked_python import Aborted, Cell, Left, load
-from tests.support.contracts import Contracted
+from tests.support.bytecode.checked_python import Aborted, Cell, Left, load
+from tests.support.bytecode.contracts import Contracted
 from tests.support.long_mode import LARGE
 
 from quorate.language.compiler.scope import ASSERTION, BYTE_RANGE, INDEX_RANGE

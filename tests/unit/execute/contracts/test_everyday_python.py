@@ -7,8 +7,8 @@ import textwrap
 from typing import Any
 
 import pytest
-from tests.support import wasm_contracts
-from tests.support.contracts import SELF, SENDER, Contracted
+from tests.support.bytecode import wasm_contracts
+from tests.support.bytecode.contracts import SELF, SENDER, Contracted
 
 from quorate.errors import CompileError
 from quorate.execute.contract_wasm.from_bytecode.module import build

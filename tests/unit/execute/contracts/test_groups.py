@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from tests.support.shipped import replica_of
+from tests.support.bytecode.shipped import replica_of
 
 from quorate.execute.contracts.engines import CallEngine
 from quorate.execute.contracts.replica import Refused, account

@@ -7,7 +7,7 @@ import random
 from typing import Any
 
 import pytest
-from tests.support.contracts import Contracted
+from tests.support.bytecode.contracts import Contracted
 
 from quorate.language.opcodes import Trap
 

@@ -16,7 +16,7 @@ from hypothesis.stateful import (
     rule,
     run_state_machine_as_test,
 )
-from tests.support.shipped import replica_of
+from tests.support.bytecode.shipped import replica_of
 
 from quorate.execute.contracts.engines import CallEngine
 from quorate.execute.contracts.replica import Refused, Replica, account

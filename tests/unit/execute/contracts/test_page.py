@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from tests.support.builtin_table import PAGE, with_table
+from tests.support.bytecode.builtin_table import PAGE, with_table
 
 pytestmark = pytest.mark.slow
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from tests.support.wasm_contracts import PLACES, declaration
+from tests.support.bytecode.wasm_contracts import PLACES, declaration
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import BadContract, InvalidField, UnknownFunction, UserError, WrongArguments

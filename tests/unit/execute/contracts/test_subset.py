@@ -8,7 +8,7 @@ import random
 import re
 
 import pytest
-from tests.support.contracts import Contracted
+from tests.support.bytecode.contracts import Contracted
 
 from quorate.errors import CompileError
 from quorate.language.compiler.program import compile_contract

@@ -11,7 +11,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from hypothesis import given
 from hypothesis import strategies as st
-from tests.support.shipped import replica_of
+from tests.support.bytecode.shipped import replica_of
 
 from quorate.execute.contracts.engines import CallEngine
 from quorate.execute.contracts.replica import Replica

@@ -4,7 +4,7 @@ import os
 from pathlib import Path
 
 import pytest
-from tests.support.scripts import write
+from tests.support.programs.scripts import write
 
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.errors import InvalidField, TooLarge, UnsentFiles

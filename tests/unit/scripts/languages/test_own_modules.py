@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from tests.support.scripts import write
+from tests.support.programs.scripts import write
 
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.records.draft_origin import Origin, Unsent

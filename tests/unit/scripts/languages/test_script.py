@@ -9,7 +9,7 @@ import sysconfig
 from pathlib import Path
 
 import pytest
-from tests.support.wheels import needing, wheel
+from tests.support.programs.wheels import needing, wheel
 
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.errors import BadScript, InvalidField, MissingPackage, WorldError

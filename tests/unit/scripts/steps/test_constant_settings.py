@@ -3,7 +3,7 @@
 import os
 
 import pytest
-from tests.support.scripts import write
+from tests.support.programs.scripts import write
 
 from quorate.client.drafting import native_packing
 from quorate.client.drafting.request_to_job import RunRequest, builder_of

@@ -8,10 +8,10 @@ import zipfile
 from pathlib import Path
 
 import pytest
-from tests.support.installations import Installation
-from tests.support.listed_channel import record, write_channel
-from tests.support.loopback_index import loopback_index
-from tests.support.scripts import write
+from tests.support.fakes.listed_channel import record, write_channel
+from tests.support.fakes.loopback_index import loopback_index
+from tests.support.programs.installations import Installation
+from tests.support.programs.scripts import write
 
 from quorate.client.drafting.unsent_files import RunAgain, send_unsent
 from quorate.client.records.draft_origin import Unsent

@@ -7,8 +7,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
-from tests.support.r_notebooks import r_notebook
-from tests.support.scripts import write
+from tests.support.programs.r_notebooks import r_notebook
+from tests.support.programs.scripts import write
 
 from quorate.cli.jobs.job_draft import request_of
 from quorate.cli.jobs.script_arguments import split_arguments

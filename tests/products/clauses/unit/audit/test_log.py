@@ -5,7 +5,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from tests.support.memory_folder import MemoryFolder
+from tests.support.fakes.memory_folder import MemoryFolder
 
 from quorate.adapters.disk_folder import DiskFolder
 from quorate.crypto.merkle import SHA256

@@ -1,0 +1,257 @@
+"""Real containers under bubblewrap, without a network of nodes: what they can do, and where they are stopped."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import re
+import shutil
+import subprocess
+import tempfile
+import uuid
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+import msgspec
+import pytest
+from tests.support.programs.images import busybox_image, entry, layer, processes_with, require_containers
+from tests.support.repository import ROOT
+
+from quorate.crypto.digests import blob_digest
+from quorate.errors import InvalidField, QuotaReached, TooLarge
+from quorate.execute import landlock
+from quorate.execute.containers import engine
+from quorate.execute.containers.engine import Containers, ImageRoots, diagnose_containers
+from quorate.execute.containers.packing import oci_archive
+from quorate.execute.containers.task import ContainerTask, LargeImage, container_entry
+from quorate.execute.engine import Execution, Limits
+from quorate.execute.packages.cache import LIMIT_VARIABLE
+from quorate.execute.sandbox.command import LAYERS, PROCESSES_MAX
+from quorate.execute.sandbox.selftest import probe_isolation
+from quorate.execute.sandbox.supervisors import JailSupervisors
+from quorate.execute.worker_jail import machine_name
+from quorate.model.job_parts.dataset import BLOCK_BYTES, DataFile, DataSet, chunk_count
+from quorate.model.runs.workspace import NO_WORKSPACE, RunFile
+from quorate.model.units import MIB
+
+pytestmark = pytest.mark.slow
+SENT = (RunFile("in/a.txt", b"b\na\n"), RunFile("notes", b"old"))
+
+
+class Machine(NamedTuple):
+    runner: asyncio.Runner
+    containers: Containers
+    image: bytes
+
+    def task(self, script: str, name: str = "sh", **limits: int) -> ContainerTask:
+        return ContainerTask(
+            id=b"job",
+            module=self.image,
+            digest=blob_digest(self.image),
+            args=("-c", script),
+            stdin=b"typed",
+            limits=Limits(**{"fuel": 10**12, "memory_bytes": 32 * MIB, "output_bytes": 10_000, **limits}),
+            workspace=msgspec.structs.replace(NO_WORKSPACE, name=name, environment=("A=b=c",), files=SENT),
+        )
+
+    def run(self, script: str, name: str = "sh", **limits: int) -> Execution:
+        return self.runner.run(self.containers.run(self.task(script, name, **limits)))
+
+
+@pytest.fixture(scope="module")
+def machine(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Machine]:
+    require_containers()
+    if shutil.which("gcc") is None:
+        pytest.skip("not installed: gcc")
+    folder = tmp_path_factory.mktemp("containers")
+    subprocess.run(["gcc", "-pthread", ROOT / "tests/hostile/container_probe.c", "-o", folder / "probe"], check=True)
+    with asyncio.Runner() as runner:
+        containers = Containers(folder / "roots", 1)
+        runner.run(containers.start())
+        yield Machine(runner, containers, busybox_image(str(folder / "probe")))
+        runner.run(containers.close())
+
+
+def test_new_and_changed_files_come_back_and_the_next_guest_finds_none(machine: Machine) -> None:
+    done = machine.run("cat; echo $A > /dev/stderr; sort in/a.txt > in/b; echo > notes; : >/tmp/x >/dev/shm/x; exit 3")
+    assert (done.status, done.exit_code, done.output, done.log) == ("nonzero_exit", 3, b"typed", b"b=c\n")
+    assert done.files == (RunFile("in/b", b"a\nb\n"), RunFile("notes", b"\n"))
+    assert machine.run("ls /tmp; ls /dev/shm; ls in; cat notes").output == b"a.txt\nold"
+
+
+def test_no_link_or_pipe_is_followed_to_a_result(machine: Machine) -> None:
+    done = machine.run("ln -s /etc/passwd a; ln -s /etc b; mkfifo c; : > $'\\xff'; mkdir d; echo > d/e; chmod 0 d/e d")
+    assert done.files == (RunFile("d/e", b"\n"),)
+    assert b"left out of the result: 4 links" in done.log
+
+
+def test_every_way_out_is_closed(machine: Machine) -> None:
+    done = machine.run("probe; probe forks", memory_bytes=256 * MIB)
+    allowed, forks = done.output.splitlines()
+    assert allowed == b"socket(AF_UNIX, SOCK_STREAM, 0)"
+    assert PROCESSES_MAX - 10 < int(forks) < PROCESSES_MAX
+
+
+@pytest.mark.parametrize(
+    ("script", "limits", "status"),
+    [
+        ("probe spreads", {}, "memory_limit"),
+        ("probe hides", {}, "memory_limit"),
+        ("probe sockets", {}, "memory_limit"),
+        ("cat /dev/zero > /tmp/x", {}, "memory_limit"),
+        ("cat /dev/zero > /tmp/x", {"disk_bytes": MIB}, "disk_limit"),
+        ("yes", {}, "output_limit"),
+        ("truncate -s 4000000000 hole", {}, "output_limit"),
+        ("while :; do (echo >&2); done", {"fuel": 5 * 10**8}, "out_of_fuel"),
+        ("sleep 100", {"run_ms": 300}, "wall_clock"),
+    ],
+)
+def test_each_limit_holds(machine: Machine, script: str, limits: dict[str, int], status: str) -> None:
+    done = machine.run(script, **limits)
+    assert (done.status, done.output, done.log, done.files) == (status, b"", b"", ())
+
+
+@pytest.mark.parametrize("script", ["probe spins & probe spins", "probe wakes"])
+def test_all_processes_together_keep_to_their_share(machine: Machine, tmp_path: Path, script: str) -> None:
+    """The second program wakes itself whenever it is stopped. It is ended long before its time limit."""
+    # A busy machine gives a guest hardly a twentieth of a core. The second program can defy only a smaller share.
+    containers, seen_ms = Containers(tmp_path / "roots", 1, cpu_per_mille=50 if "&" in script else 10), [0]
+
+    async def story() -> Execution:
+        await containers.start()
+        running = asyncio.create_task(containers.run(machine.task(script, run_ms=4_000 if "&" in script else 60_000)))
+        while not running.done():
+            seen_ms.extend(seen.cpu_ms for seen in containers.glimpses.values())
+            await asyncio.sleep(0.1)
+        await containers.close()
+        return running.result()
+
+    assert machine.runner.run(story()).status == "cpu_share"
+    assert 0 < max(seen_ms) < (700 if "&" in script else 2_000)
+
+
+def test_a_long_log_keeps_its_beginning_and_its_end(machine: Machine) -> None:
+    assert machine.run("(echo first; yes | head -c 200000; echo error) >&2", log_bytes=12).log == b"first\nerror\n"
+
+
+def test_a_command_that_cannot_start_is_the_job_s_fault(machine: Machine) -> None:
+    assert machine.run("", name="--version").exit_code == 127
+
+
+def test_a_running_container_is_not_root_shows_its_log_and_is_cancelled(machine: Machine) -> None:
+    word, containers = uuid.uuid4().hex, machine.containers
+
+    async def story() -> None:
+        script = f"trap '' TERM; (sleep 99; : {word}) & echo here >&2; wait"
+        running = asyncio.create_task(containers.run(machine.task(script)))
+        while not ((seen := containers.glimpses.get(b"job")) and seen.stderr.data == b"here\n"):
+            assert not running.done()
+            await asyncio.sleep(0.02)
+        users = set(re.findall(r"Uid:\t(\d+)", "".join(processes_with(word).values())))
+        assert users == {str(os.geteuid() or 65_534)}
+        assert await asyncio.wait_for(containers.cancel(b"job"), 2)
+        assert processes_with(word) == {}
+        assert (await running).status == "cancelled"
+
+    machine.runner.run(story())
+
+
+def test_the_provider_checks_an_image_itself(machine: Machine) -> None:
+    with pytest.raises(InvalidField, match="outside the image"):
+        machine._replace(image=oci_archive([layer(entry("../x"))], {})).run("")
+
+
+def test_unused_images_make_room_and_used_ones_stay(
+    machine: Machine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv(LIMIT_VARIABLE, "3")
+    monkeypatch.setattr(engine, "INLINE_UNPACKED_BYTES_MAX", MIB)
+    roots = ImageRoots(tmp_path, machine.containers.supervisors)
+    images = (oci_archive([layer(entry(name, bytes(900_000)))], {}) for name in "abcd")
+    first, *others = (machine._replace(image=image).task("") for image in images)
+
+    async def story() -> None:
+        async with roots.root_of(first):
+            for task in others:
+                async with roots.root_of(task):
+                    pass
+
+    machine.runner.run(story())
+    assert {path.name for path in tmp_path.glob(f"roots/*/{engine.ROOT}/?")} == {"a", "c", "d"}
+
+
+def revised(task: ContainerTask) -> ContainerTask:
+    return msgspec.structs.replace(task, entry=container_entry("amd64", is_revised=True))
+
+
+def test_only_a_revised_run_has_a_name_a_scratch_folder_and_advice(machine: Machine) -> None:
+    task = machine.task("busybox whoami; echo kept > /var/tmp/a; cat /var/tmp/a; echo > /outputs")
+    done = machine.runner.run(machine.containers.run(revised(task)))
+    assert (done.output, done.files) == (b"quorate\nkept\n", ())
+    assert b"write results to /work" in done.log.splitlines()[-1]
+    assert machine.runner.run(machine.containers.run(revised(machine.task("ls /var/tmp")))).output == b""
+    released = machine.runner.run(machine.containers.run(task))  # it may vote beside a provider of release 0.5.0
+    assert released.output == b""
+    assert b"/work" not in released.log
+
+
+def large_task(machine: Machine, sent: bytes, key: bytes, disk_bytes: int = 16 * MIB) -> ContainerTask:
+    """Return a task that names the machine's image, and has `sent` as its data set."""
+
+    async def read_block(place: int, number: int) -> bytes:
+        return sent[number * BLOCK_BYTES : (number + 1) * BLOCK_BYTES]
+
+    task = revised(machine.task("echo ran"))
+    module = msgspec.json.encode(LargeImage(blob_digest(machine.image), disk_bytes))
+    data = DataSet(key * 32, (DataFile("image", len(sent)),), (bytes(32),) * chunk_count(len(sent)))
+    workspace = msgspec.structs.replace(task.workspace, data=(data,))
+    return msgspec.structs.replace(
+        task, module=module, digest=blob_digest(module), workspace=workspace, blocks=read_block
+    )
+
+
+def test_naming_a_large_image_does_not_give_the_root_of_another_job(machine: Machine) -> None:
+    assert machine.runner.run(machine.containers.run(large_task(machine, machine.image, b"a"))).output == b"ran\n"
+    with pytest.raises(InvalidField, match="not the one that the job names"):
+        machine.runner.run(machine.containers.run(large_task(machine, busybox_image(), b"b")))
+
+
+def test_a_large_image_gets_no_more_room_than_it_states(machine: Machine) -> None:
+    done = machine.runner.run(machine.containers.run(large_task(machine, machine.image, b"c", disk_bytes=1000)))
+    assert "bytes when unpacked" in done.failure
+    with pytest.raises(TooLarge):
+        machine.runner.run(machine.containers.run(large_task(machine, machine.image, b"c", disk_bytes=1 << 35)))
+
+
+def test_a_provider_without_room_refuses_a_large_image(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv(LIMIT_VARIABLE, "1")
+    with pytest.raises(QuotaReached, match="disk full"):
+        machine.runner.run(machine.containers.run(large_task(machine, machine.image, b"d")))
+
+
+def test_the_self_test_notices_walls_that_do_not_stand(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
+    with tempfile.TemporaryDirectory(dir="/var/tmp") as folder:  # a warden does not see /tmp
+        careless = Path(folder, "bwrap")
+        careless.write_text(f'#!/bin/sh\nfirst="$1 $2"; shift 2; exec {shutil.which("bwrap")} $first --share-net "$@"')
+        for path in (careless, careless.parent):
+            path.chmod(0o755)
+        monkeypatch.setenv("PATH", folder, prepend=os.pathsep)
+        assert machine.runner.run(diagnose_containers()).endswith("these layers of protection: no_network")
+
+
+def test_landlock_is_listed_only_where_the_probe_has_seen_it(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert ("landlock" in machine.run(":").layers) == (landlock.abi() >= 2 and machine_name() == "x86_64")
+    with tempfile.TemporaryDirectory(dir="/var/tmp") as folder, JailSupervisors() as supervisors:
+        direct = Path(folder, "bwrap")
+        direct.write_text(f'#!/bin/sh\nfirst="$1 $2"; shift $(($# - 3)); exec {shutil.which("bwrap")} $first "$@"')
+        for path in (direct, direct.parent):
+            path.chmod(0o755)
+        monkeypatch.setenv("PATH", folder, prepend=os.pathsep)
+        assert machine.runner.run(probe_isolation(supervisors, Path(folder))) == ""
+        assert supervisors.layers == LAYERS
+
+
+def test_the_self_test_says_what_is_missing(machine: Machine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PATH", str(tmp_path))
+    assert "apt install bubblewrap" in machine.runner.run(diagnose_containers())

@@ -1,0 +1,56 @@
+"""No strategy earns more than honesty under the default vote. `bench/tournament.py` has the figures."""
+
+from __future__ import annotations
+
+import pytest
+from tests.support.long_mode import FRESH, LARGE
+from tests.world.attacks.tournament import (
+    CANCELLER,
+    CRASHER,
+    FLOODER,
+    HONEST,
+    IDLER,
+    LIAR,
+    NINE_TIMES,
+    PRICES,
+    STRATEGIES,
+    TURNS,
+    play_four,
+    play_refuted_lie,
+    play_sixteen,
+)
+from tests.world.simulation.genesis import BOND_MICRO
+
+from quorate.verify.methods.spot import Spot
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.mark.timeout(3_600 if LARGE else 600)
+def test_no_strategy_earns_more_than_honesty_in_a_vote_among_sixteen() -> None:
+    found = play_sixteen(2_000 if LARGE else 220, seed=FRESH)
+    for strategy in STRATEGIES:
+        assert found.compare_profit(strategy) <= 1 + found.estimate_luck(strategy), strategy
+    # No requester gets work much below its price. A round without a quorum earns only attempt fees.
+    for requester in (HONEST, CRASHER, CANCELLER):
+        assert found.unit_prices[requester] > 0.8 * PRICES.per_mega_fuel_micro, requester
+
+
+@pytest.mark.parametrize("strategy", [IDLER, LIAR, FLOODER])
+def test_among_four_operators_no_cheat_earns_more_in_the_same_jobs(strategy: str) -> None:
+    """Everybody runs every job, so this comparison has no luck in it."""
+    found = play_four(strategy, len(TURNS))
+    assert found.earnings[strategy][0] <= 1.001 * min(found.earnings[HONEST])
+    assert found.compare_profit(strategy) < 1.001
+
+
+def test_among_four_operators_a_dear_one_is_drawn_all_the_same() -> None:
+    """This is a known limit (docs/security/market.md)."""
+    found = play_four(NINE_TIMES, len(TURNS))
+    assert found.earnings[NINE_TIMES][0] == pytest.approx(9 * found.earnings[HONEST][0], rel=0.01)
+
+
+def test_a_refuted_lie_costs_more_than_the_lies_that_spot_checks_miss_are_paid() -> None:
+    pay, loss = play_refuted_lie()
+    assert loss > Spot.one_in * pay
+    assert play_refuted_lie(protocol=12) == (pay, BOND_MICRO)

@@ -1,0 +1,236 @@
+"""What the client and its node refuse of a container job, before it costs anything. No container runs here."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import Any
+
+import pytest
+from tests.support.job_drafts import draft_of
+from tests.support.programs.images import entry, layer, link
+from tests.world.simulation.world import World, play
+
+from quorate.cli.jobs.explain_output import refusal
+from quorate.cli.options.job_options import JobOptions
+from quorate.client.draft import Draft
+from quorate.client.drafting import containers
+from quorate.client.drafting.containers import container_start
+from quorate.client.drafting.request_to_job import RunRequest, builder_of
+from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused, TooLarge, UnreadableFile, UserError
+from quorate.execute.containers.packing import oci_archive
+from quorate.execute.determinism.pinning import GLIBC_MIN
+from quorate.execute.kinds import is_revised
+from quorate.model.runs.workspace import RunInput
+from quorate.model.serialization.codec import decode
+
+START = {"Entrypoint": ["tool"], "Cmd": ["-v"], "Env": ["PATH=/opt", "A=image", "B=image"]}
+
+
+@pytest.fixture(autouse=True)
+def image(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / ".cache"))
+    Path("tool.tar").write_bytes(oci_archive([layer(entry("opt/tool"))], {"config": START}))
+    Path("su.tar").write_bytes(oci_archive([layer(entry("../su"))], {}))
+    Path("lines").write_text("1\n2\n")
+
+
+def drafted(*words: str, **options: Any) -> Draft:
+    return draft_of(JobOptions(**{"container": "tool.tar", "input": Path("lines"), **options}), words)
+
+
+def test_the_image_gives_what_the_user_leaves_out() -> None:
+    Path("run.sh").touch()
+    own, named = (decode(draft.input, RunInput) for draft in (drafted(env=("A=mine",)), drafted("./run.sh", "x")))
+    assert (own.workspace.name, own.arguments) == ("tool", ("-v",))
+    assert own.workspace.environment == ("A=mine", "B=image", "HOME=/tmp", "PATH=/opt")
+    assert (named.workspace.name, named.arguments) == ("./run.sh", ("x",))
+    assert drafted().proof.method == drafted(replication=1).proof.method == "trust"
+    assert drafted(repeatable=True).proof.replicas == 4
+
+
+def test_only_plain_files_that_a_sealed_command_names_travel_along() -> None:
+    def sent(**options: Any) -> list[str]:
+        words = ("tool", "./lines", "a/b", "link", ".key", "/etc/passwd", "a/../su.tar", "a", "new.png")
+        return [file.path for file in decode(drafted(*words, **options).input, RunInput).workspace.files]
+
+    Path("a").mkdir()
+    Path("link").symlink_to("/etc/passwd")
+    for name in ("tool", ".key", "a/b"):
+        Path(name).touch()
+    assert sent() == ["a/b", "lines"]
+    assert sent(file=("su.tar",)) == ["su.tar"]
+    assert sent(public=True) == []
+
+
+@pytest.mark.parametrize(
+    ("options", "error", "words"),
+    [
+        ({"container": "alpine:3.20"}, PolicyRefused, "registry; fix: run docker save alpine:3.20"),
+        ({"container": "missing.tar"}, UnreadableFile, "missing.tar"),
+        ({"container": "su.tar"}, InvalidField, "outside the image"),
+        ({"env": ("PATH=/bin",)}, InvalidField, "no program 'tool'"),
+        ({"data": ("lines",)}, ContradictoryOptions, "cannot read data sets"),
+        ({"container": "", "use_entrypoint": True}, InvalidField, "^use-entrypoint"),
+        ({"profile": "pure"}, ContradictoryOptions, "^profile"),
+        ({"runtime": "python"}, InvalidField, "^runtime"),
+        ({"container": "", "repeatable": True}, InvalidField, "^repeatable"),
+    ],
+)
+def test_the_client_refuses(options: dict[str, Any], error: type[UserError], words: str) -> None:
+    with pytest.raises(error, match=words):
+        drafted("tool", **options)
+
+
+def list_notes(*layers: bytes) -> list[str]:
+    Path("tool.tar").write_bytes(oci_archive([layer(entry("opt/tool")), *layers], {"config": START}))
+    notes: list[str] = []
+    container_start(RunRequest(program="tool.tar", container=True, note=notes.append))
+    return notes
+
+
+def test_a_note_names_the_files_of_an_image_that_no_run_sees() -> None:
+    names = ("tmp/tax/rate", "tmp/gone", "dev/shm/table", "dev/shm/gone", "proc/x", "var/tmp/kept")
+    first = layer(*(entry(name, b"7") for name in names), entry("dev/console"), link("dev/fd", "/proc/self/fd"))
+    (note,) = list_notes(first, layer(entry("tmp/.wh.gone"), entry("dev/shm/.wh.gone")))
+    assert "a new /dev and /proc and /tmp, " in note
+    assert "the image's '/dev/shm/table', '/proc/x', '/tmp/tax/rate';" in note
+    assert "'/tmp/4' and 2 more;" in list_notes(layer(*(entry(f"tmp/{number}") for number in range(7))))[0]
+    assert "'/tmp/kept';" in list_notes(layer(entry("var/tmp/kept"), link("tmp", "var/tmp")))[0]
+    assert list_notes(layer(link("tmp", "tmp"))) == []
+
+
+@pytest.mark.parametrize(
+    "options", [{"file": ("large",)}, {"dir": (".",)}, {"input": Path("large")}, {"data": ("large",)}]
+)
+def test_advice_for_a_large_input_names_the_limit_and_never_a_data_set(options: dict[str, Any]) -> None:
+    Path("large").touch()
+    os.truncate("large", 70_000_000)
+    with pytest.raises((TooLarge, ContradictoryOptions)) as caught:
+        drafted("tool", **options)
+    assert "64 MiB in 20,000 files" in caught.value.fix
+    assert "into the image if they are no secret" in caught.value.fix
+    assert "data add" not in caught.value.fix
+
+
+def test_an_own_command_that_needs_the_root_as_its_folder_is_refused() -> None:
+    Path("tool.tar").write_bytes(oci_archive([layer(entry("run"))], {"config": {"Cmd": ["./run"]}}))
+    with pytest.raises(InvalidField, match="with the full path '/run'"):
+        drafted()
+
+
+@pytest.mark.parametrize(
+    ("library", "version", "words", "kinds"),
+    [
+        ("ld-musl-x86_64.so.1", "", "has musl", ["container"]),
+        ("other.so", "", "has no glibc", ["container"]),
+        ("libc.so.6", "2.5", "older than", ["container"]),
+        ("libc.so.6", GLIBC_MIN, "'/opt/tool' is a Go program", ["pinned_container", "container"]),
+    ],
+)
+def test_what_the_pins_miss_is_named(library: str, version: str, words: str, kinds: list[str]) -> None:
+    files = layer(
+        entry("opt/tool", b"\x7fELF\xff Go buildinf:"), entry(f"lib/{library}", f"GLIBC_{version}\0".encode())
+    )
+    Path("tool.tar").write_bytes(oci_archive([files], {"config": START, "architecture": "amd64"}))
+    notes: list[str] = []
+    start = container_start(RunRequest(program="tool.tar", repeatable=True, note=notes.append))
+    assert [program.kind for program, _ in start.choices if is_revised(program)] == kinds
+    assert words in notes[0]
+
+
+@pytest.mark.parametrize(
+    ("words", "forced", "command", "sent", "is_noted"),
+    [
+        ("-r lines", False, "tool -q -r lines", ["lines"], False),
+        ("lines", False, "tool -q lines", ["lines"], False),
+        ("serve", False, "tool -q serve", [], False),
+        ("--to=a/b", False, "tool -q --to=a/b", [], False),
+        ("./in.csv", False, "tool -q ./in.csv", ["in.csv"], False),
+        ("/opt", False, "tool -q /opt", [], False),
+        ("./run.sh", False, "./run.sh", ["run.sh"], True),
+        ("./run.py", False, "./run.py", ["run.py"], True),
+        ("sh -c :", False, "sh -c :", [], True),
+        ("sh -c :", True, "tool -q sh -c :", [], False),
+        ("tool a", False, "tool a", [], True),
+        ("/opt/tool -q a", False, "/opt/tool -q a", [], False),
+    ],
+)
+def test_arguments_that_name_no_program_go_to_the_entry_point(
+    words: str, forced: bool, command: str, sent: list[str], is_noted: bool, capfd: pytest.CaptureFixture[str]
+) -> None:
+    start = START | {"Entrypoint": ["tool", "-q"]}
+    Path("tool.tar").write_bytes(oci_archive([layer(entry("opt/tool"), entry("opt/sh"))], {"config": start}))
+    for name, text in {"in.csv": "1,2", "run.sh": "echo", "run.py": "#!/bin/python"}.items():
+        Path(name).write_text(text)
+    given = decode(drafted(*words.split(), use_entrypoint=forced).input, RunInput)
+    assert " ".join((given.workspace.name, *given.arguments)) == command
+    assert [file.path for file in given.workspace.files] == sent
+    assert ("is skipped: tool -q; pass --use-entrypoint" in capfd.readouterr().err) == is_noted
+
+
+@pytest.mark.parametrize("entrypoint", [None, [""]])
+def test_without_an_entry_point_the_arguments_must_name_a_program(entrypoint: list[str] | None) -> None:
+    Path("tool.tar").write_bytes(oci_archive([layer(entry("opt/tool"))], {"config": {"Entrypoint": entrypoint}}))
+    with pytest.raises(InvalidField, match="no program '-r'"):
+        drafted("-r")
+    with pytest.raises(InvalidField, match="has no entry point"):
+        drafted("/opt/tool", use_entrypoint=True)
+
+
+def test_an_entry_point_starts_in_the_working_folder() -> None:
+    start = {"Entrypoint": ["./tool"], "WorkingDir": "/opt"}
+    Path("tool.tar").write_bytes(oci_archive([layer(entry("opt/tool"), entry("bin/sh"))], {"config": start}))
+    assert "PWD=/opt" in decode(drafted("-r").input, RunInput).workspace.environment
+    assert "PWD=/opt" not in decode(drafted("sh", env=("PWD=/opt",)).input, RunInput).workspace.environment
+
+
+def test_an_image_is_checked_again_only_if_it_has_changed(monkeypatch: pytest.MonkeyPatch) -> None:
+    checks: list[object] = []
+    check = containers._check
+    monkeypatch.setattr(containers, "_check", lambda stream: checks.append(stream) or check(stream))
+    first = drafted("tool")
+    containers._loaded.clear()  # as in a new process
+    assert drafted("tool").program == first.program
+    assert len(checks) == 1
+    before = os.stat("tool.tar")
+    Path("tool.tar").write_bytes(oci_archive([layer(entry("opt/else"))], {"config": START}))
+    os.utime("tool.tar", ns=(before.st_atime_ns, before.st_mtime_ns))
+    assert os.path.getsize("tool.tar") == before.st_size
+    with pytest.raises(InvalidField, match="no program 'tool'"):
+        drafted()
+
+
+@pytest.mark.parametrize("limit", ["INLINE_BYTES_MAX", "INLINE_UNPACKED_BYTES_MAX", "INLINE_ENTRIES_MAX"])
+def test_an_image_that_older_providers_refuse_stays_on_the_disk(limit: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(containers, limit, 0)
+    draft = builder_of(RunRequest(program="tool.tar", container=True, public=True)).build()
+    assert [file.source for file in draft.local_files] == [os.path.abspath("tool.tar")]
+    assert [is_revised(variant.program) for variant in draft.variants] == [True]
+    assert len(draft.module) < 200
+
+
+def test_a_job_that_asks_for_a_gpu_is_refused() -> None:
+    with pytest.raises(ContradictoryOptions, match=r"^gpu_units: .*not even a container"):
+        drafted(gpu_units=1)
+
+
+@pytest.mark.slow
+def test_the_node_refuses_what_a_container_cannot_do_and_says_how_to_turn_them_on() -> None:
+    async def story(world: World) -> None:
+        client = world.customers[0]
+        for words, options in (
+            ("--repeatable", {"replication": 3}),
+            ("--repeatable", {"proof": "quorum"}),
+            ("--repeatable", {"proof": "rerun"}),
+            ("^without: .*clock", {"without": ("clock",)}),
+            ("^array", {"array": Path("lines"), "input": None}),
+        ):
+            with pytest.raises(ContradictoryOptions, match=words):
+                await client.fit(drafted(**options))
+        error = refusal((await client.fit(drafted())).quote)
+        assert error is not None
+        assert error.fix.endswith("quorate localnet up --containers")
+
+    play(story, providers=3)
