@@ -59,7 +59,7 @@ from quorate.model.runs.large_files import LocalFile
 from quorate.model.runs.tensors import TENSORS
 from quorate.model.runs.workspace import RUN_INPUT, RunFile, Workspace
 from quorate.model.transaction import ContractHead
-from quorate.model.units import AMOUNT_MAX, MIB, Digest, MicroCredits, Millis
+from quorate.model.units import AMOUNT_MAX, MIB, ROUNDS_MAX, Digest, MicroCredits, Millis
 from quorate.privacy.tiers import tier_named
 from quorate.scripts.named_limits import NamedLimits
 from quorate.verify.methods import method_of, require_options
@@ -77,7 +77,6 @@ PREPARE_MS_PER_MIB = 5_000
 ARRAY_RUN_MS = 600_000
 """The total run time for all elements of an array, unless `timeouts` sets another."""
 EXPIRY_SLACK_MS = 600_000
-ROUNDS = 3  # the number of rounds for which the default expiry leaves time
 REGIONS_MAX = 16
 NATIVE_MODEL_BYTES = 128 * MIB
 """In a native job, Python and onnxruntime count towards the memory of a model."""
@@ -1035,7 +1034,7 @@ def _defaults(timeouts: Timeouts) -> dict[str, Any]:
         "input_media": "",
         "output_media": "",
         "budget_micro": MicroCredits(BUDGET_DEFAULT_MICRO),
-        "expires_in_ms": Millis(timeouts.match_ms + ROUNDS * attempt + EXPIRY_SLACK_MS),
+        "expires_in_ms": Millis(timeouts.match_ms + ROUNDS_MAX * attempt + EXPIRY_SLACK_MS),
         "regions": (),
         "demands": NO_DEMANDS,
     }
