@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from quorate.execute.arrays import Arrays
 from quorate.execute.engine import Execution, Saves, Task
 from quorate.jobs.member.lease import LeaseState
+from quorate.market.slot_waits import keeps_waiting_members
 from quorate.market.slots import SlotUser, free_for, moves
 from quorate.model.buying import FIRM, Hold
 from quorate.model.job import JobCore
@@ -18,6 +19,8 @@ from quorate.model.runs.trap import RunStatus
 from quorate.model.units import Digest
 from quorate.node.loop.timers import wait_for_event
 from quorate.node.node import Node
+from quorate.node.roles.provider.selling.user_turns import UserTurns
+from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
 
 POLL_S = 0.5
@@ -28,6 +31,15 @@ class NoSlot(Exception):
     """The job gets no slot or loses it, and is not billed. The message is sent to the requester."""
 
 
+def _takes_turns(core: JobCore) -> bool:
+    """Return whether the job may be held back for the jobs of other users.
+
+    An array already runs in short turns. Members of a job on secret shares must start together, and a job with a short
+    transfer timeout, such as a contract call, cannot wait.
+    """
+    return core.elements == 1 and keeps_waiting_members(core.timeouts) and not tier_of(core).is_joint
+
+
 class SlotScheduler:
     """Assigns slots to jobs. `kept` returns the provider's active reservations. A *firm* job cannot be preempted."""
 
@@ -35,6 +47,7 @@ class SlotScheduler:
         self.kept: Callable[[], Mapping[bytes, Hold]] = dict
         self.reservation_of: Callable[[LeaseState], bytes] = lambda state: b""
         self._node, self._arrays = node, arrays
+        self._turns = UserTurns(arrays.slots)
         self._jobs: dict[bytes, SlotUser] = {}
         self._waiting: dict[bytes, asyncio.Future[str | None]] = {}
         self._notices: dict[bytes, asyncio.Future[StopCause]] = {}
@@ -59,11 +72,13 @@ class SlotScheduler:
         """Like `run`, without a lease. The owner's own jobs use this, so that they take no slot that was paid for."""
         key, kind = task.id, core.buy.hold.kind if core.buy else FIRM.kind
         reservation = (reserved() or b"over") if kind == "reserved" else b""
-        job = SlotUser(key, kind == "stoppable", reservation, core.elements, core.run_ms_most)
+        job = SlotUser(key, kind == "stoppable", reservation, core.elements, core.run_ms_most, user=core.requester)
         try:
             if job.is_firm and not self.kept():
                 self._begin(job, min(core.elements, self._arrays.slots))
                 self._reschedule()
+                if _takes_turns(core) and not await self._turns.enter(key, core.requester):
+                    return CANCELLED
                 return await self._arrays.run(task, job.run_ms)
             if not await self._wait_for_slots(job):
                 return CANCELLED
@@ -73,10 +88,13 @@ class SlotScheduler:
         finally:
             for table in (self._jobs, self._waiting, self._notices):
                 table.pop(key, None)
+            self._turns.leave(key)
             self._reschedule()
 
     def cancel(self, key: bytes) -> None:
         """Cancel a waiting job, even if it was just granted a slot and has not resumed yet."""
+        if self._turns.is_waiting(key):
+            self._turns.leave(key)
         if key in self._waiting:
             self._end_wait(key, None)
             self._waiting[key] = asyncio.get_running_loop().create_future()
