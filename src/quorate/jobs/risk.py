@@ -4,15 +4,23 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from msgspec.structs import replace
+
 from quorate.cohort.selection import operators
 from quorate.market.matching import Match
-from quorate.market.slot_waits import LONG_TIMEOUT_MS_MIN, keeps_waiting_members, may_prefer_idle_providers
+from quorate.market.slot_waits import (
+    LATE_SUBSTITUTES_MAX,
+    LONG_TIMEOUT_MS_MIN,
+    caps_substitutes,
+    keeps_waiting_members,
+    may_prefer_idle_providers,
+)
 from quorate.model.buying import FIRM
 from quorate.model.job import JobCore
 from quorate.model.responses.views import Risk
 from quorate.privacy.tiers import tier_of
 from quorate.verify import collusion_odds
-from quorate.verify.collusion_odds import Odds, panel_odds
+from quorate.verify.collusion_odds import Odds, compute_worst_wrong_ppb, panel_odds
 from quorate.verify.methods import method_of
 
 ONLY_IDLE_SELL = "Only providers with free slots sell in this mode, so on a busy network colluders can get every place."
@@ -21,8 +29,9 @@ SHORT_TIMEOUT = (
     "These odds do not hold on a busy network: a provider that has not started after {seconds:g} s is replaced, so "
     "idle colluders can get every place. --transfer-seconds {least:g} prevents that."
 )
-EARLY_CLOSE = (
-    "If rounds close without a busy or slow provider, a wrong result is accepted in up to {percent:.2g} % of jobs."
+WORST_CASE = (
+    "If honest providers are busy or go away, substitutes and further rounds raise the odds of a wrong result to at "
+    "most {percent:.3g} %."
 )
 
 
@@ -37,7 +46,7 @@ def estimate_risk(core: JobCore, found: Match, colluders_per_mille: int) -> Risk
     pool = operators(found.roster)
     colluders = min(pool, -(-pool * colluders_per_mille // 1000))
     by_price = False
-    under_load = ""
+    weights = _list_weights(found)
     if core.call:
         least = method_of(proof).least
         colluders = max(colluders, least)  # fewer colluders never control a call
@@ -57,14 +66,13 @@ def estimate_risk(core: JobCore, found: Match, colluders_per_mille: int) -> Risk
             f"{odds.wrong_ppb} of 10^9 jobs, no result is reached in {odds.stall_ppb}."
         )
     else:
-        odds = _compute_weighted_odds(found, colluders, method_of(proof).odds)
-        under_load = _describe_load_risk(core, found, colluders, odds)
+        odds = _compute_weighted_odds(found, weights, colluders, method_of(proof).odds)
         sentence = (
             f"If {colluders} of the {pool} operators here collude: a wrong result is accepted in {odds.wrong_ppb} of "
             f"10^9 jobs, no result is reached in {odds.stall_ppb} of 10^9; the colluders are taken to have the "
             "highest weights in the draw."
         )
-    return Risk(
+    risk = Risk(
         operators=pool,
         colluders=colluders,
         colluders_per_mille=colluders_per_mille,
@@ -72,45 +80,77 @@ def estimate_risk(core: JobCore, found: Match, colluders_per_mille: int) -> Risk
         stall_ppb=odds.stall_ppb,
         sentence=sentence,
         by_price=by_price,
-        under_load=under_load,
+    )
+    return risk if core.call or by_price else _add_load_risk(risk, core, found, weights)
+
+
+def _add_load_risk(risk: Risk, core: JobCore, found: Match, weights: list[int]) -> Risk:
+    """Return the risk with the odds that hold however busy or absent the honest providers are."""
+    method = method_of(found.agreement.proof)
+    if method.is_proved or tier_of(core).is_joint:
+        return risk
+    worst_ppb = max(risk.wrong_ppb, _compute_worst_ppb(core, found, weights, risk.colluders))
+    least = max(method.places, -(-risk.operators * 2 // 3))
+    # The colluders stay, and the honest operators with the highest weights are the ones that are absent.
+    absent = min(risk.operators - least, risk.operators - risk.colluders)
+    honest = len(weights) - risk.colluders
+    thin_ppb = _compute_worst_ppb(core, found, weights[: honest - absent] + weights[honest:], risk.colluders)
+    sentences = [_describe_load_risk(core)] if risk.operators > method.places else []
+    if worst_ppb > risk.wrong_ppb:
+        sentences.append(WORST_CASE.format(percent=worst_ppb / 10**7))
+    return replace(
+        risk,
+        under_load=" ".join(filter(None, sentences)),
+        worst_wrong_ppb=worst_ppb,
+        thin_operators=least,
+        thin_wrong_ppb=max(worst_ppb, thin_ppb),
     )
 
 
-def _describe_load_risk(core: JobCore, found: Match, colluders: int, usual: Odds) -> str:
-    """Return how busy providers can raise the odds of a wrong result above the `usual` ones, or "" if they cannot."""
-    method = method_of(found.agreement.proof)
-    if method.is_proved or tier_of(core).is_joint or operators(found.roster) == method.places:
-        return ""
+def _describe_load_risk(core: JobCore) -> str:
+    """Return how being idle helps a colluder to get a place in this job, or "" if it does not."""
     if core.buy and core.buy.hold.kind != FIRM.kind:
         return ONLY_IDLE_SELL
     if not keeps_waiting_members(core.timeouts):
         return SHORT_TIMEOUT.format(seconds=core.timeouts.transfer_ms / 1000, least=LONG_TIMEOUT_MS_MIN / 1000)
-    if may_prefer_idle_providers(core):
-        return BATCHES_PREFER_IDLE
-    needed = method.needed(method.places)
-    if needed == method.places:
-        return ""
-
-    def compute_busy_odds(pool: int, count: int, rounds: int) -> Odds:
-        return collusion_odds.odds(pool, count, method.places, needed, rounds, is_busy=True)
-
-    wrong_ppb = _compute_weighted_odds(found, colluders, compute_busy_odds).wrong_ppb
-    return EARLY_CLOSE.format(percent=wrong_ppb / 10**7) if wrong_ppb > usual.wrong_ppb else ""
+    return BATCHES_PREFER_IDLE if may_prefer_idle_providers(core) else ""
 
 
-def _compute_weighted_odds(found: Match, colluders: int, odds_of: Callable[[int, int, int], Odds]) -> Odds:
-    """Return the odds of the draw in `found`, assuming that each colluder has the highest weight.
+def _compute_worst_ppb(core: JobCore, found: Match, weights: list[int], colluders: int) -> int:
+    """Return the odds of a wrong result if the job uses all of its substitutes and rounds in the colluders' favour."""
+    terms = found.agreement
+    method = method_of(terms.proof)
+
+    def compute_odds(pool: int, count: int, _: int) -> Odds:
+        if caps_substitutes(core):
+            late = LATE_SUBSTITUTES_MAX
+            return Odds(compute_worst_wrong_ppb(pool, count, method.places, method.least, terms.rounds, late), 0)
+        candidates = min(pool, terms.rounds * method.places + terms.reserves)  # each of them can become a member
+        return collusion_odds.odds(pool, count, candidates, method.least, 1)
+
+    return _compute_weighted_odds(found, weights, colluders, compute_odds).wrong_ppb
+
+
+def _list_weights(found: Match) -> list[int]:
+    """Return the weight of each operator in the draw, lowest first."""
+    weights: dict[str, int] = {}
+    for entry in found.roster.entries:
+        weights[entry.operator] = max(entry.weight, weights.get(entry.operator, 0))
+    return sorted(weights.values())
+
+
+def _compute_weighted_odds(
+    found: Match, weights: list[int], colluders: int, odds_of: Callable[[int, int, int], Odds]
+) -> Odds:
+    """Return the odds of a draw among operators with these ascending `weights`, if each colluder has the highest.
 
     Scores rise with finished jobs, so operators that are never busy tend to have that weight. An honest operator with
     half of it counts as half an operator. That is conservative: two such operators are drawn sooner than one of full
     weight, and can fill two places. `odds_of` takes the numbers of operators, colluders and rounds of a uniform draw.
     """
     places = method_of(found.agreement.proof).places
-    weights: dict[str, int] = {}
-    for entry in found.roster.entries:
-        weights[entry.operator] = max(entry.weight, weights.get(entry.operator, 0))
-    highest = max(weights.values())
-    honest, part = divmod(sum(sorted(weights.values())[: len(weights) - colluders]), highest)
+    highest = weights[-1]
+    honest, part = divmod(sum(weights[: len(weights) - colluders]), highest)
 
     def compute_odds(count: int) -> Odds:
         pool = min(len(weights), max(places, count))

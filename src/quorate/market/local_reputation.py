@@ -95,6 +95,15 @@ def score_histories(histories: Mapping[str, VoteHistory], now_ms: int) -> dict[s
     return {operator: 0 if is_outlier(own) else own.experience.at(now_ms) for operator, own in histories.items()}
 
 
+def is_dissent_proven(accusers: int, operators: int) -> bool:
+    """Return whether an outvoted operator may be left out of votes, if `accusers` different operators have outvoted it.
+
+    Colluders who win a vote make an honest member look wrong. Each such exclusion would raise their odds of winning the
+    next one, so the accusers must be more than a third of all `operators`.
+    """
+    return 3 * accusers > operators
+
+
 def left_out(scores: Mapping[str, int], needed: int) -> frozenset[str]:
     """Return the operators to exclude because their score is below `GATE`, taking the worst first.
 

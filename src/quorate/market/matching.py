@@ -4,7 +4,8 @@ Each offer must pass the rules here and in `market.offer_fit`; `quorate explain`
 The remaining offers are then filtered as a group: by price relative to the majority (`outlier_filter`), to one
 execution engine, to the nearest providers (`offer_search`), and to the budget, dropping the most expensive first.
 The result is the *roster*: the candidates, sorted by provider, each with its weight in the random draw. A price above
-the median lowers that weight (`market.price_weights`). Roster and budget limit the rounds and substitutes (rule R7).
+the median lowers that weight (`market.price_weights`), and in a vote so does a size below it (`market.vote_weights`).
+Roster and budget limit the rounds and substitutes (rule R7).
 
 For a contract call, the ledger chooses the members (the contract's *panel*). The agreement covers the prices that the
 ledger reports for the panel, so the budget removes no offer. Until a panel exists, the fitting offers give an estimate.
@@ -37,7 +38,8 @@ from quorate.market.outlier_filter import TOO_DEAR, common_engine, dear_above, n
 from quorate.market.price_weights import DEAR_BELOW_PPM, FULL_PPM, compute_price_factors
 from quorate.market.pricing import job_price_at_most, meter_of, pays_split_vote, price_at_most, priced, term_ms_least
 from quorate.market.shortage_report import absent_operator, too_few
-from quorate.market.slot_waits import may_prefer_idle_providers
+from quorate.market.slot_waits import caps_substitutes, may_prefer_idle_providers
+from quorate.market.vote_weights import cap_at_median, compute_size_factors
 from quorate.model.agreement import Agreement, Roster, RosterEntry
 from quorate.model.demands import Timeouts
 from quorate.model.job import Job, JobCore
@@ -166,7 +168,11 @@ def terms_among(request: MatchRequest, fit: list[Listing], scores: Scores, exclu
         return NoMatch("UnaffordableJob", found.detail, tuple(removed), found.needed_micro)
     factors = compute_price_factors(request.job, fit) if _weighs_prices(request.job.core) else {}
     scores = _hide_load_from_votes(request, scores)
-    roster = Roster(network=request.network, entries=_weigh_roster(found.roster, scores, factors))
+    sizes: Mapping[NodeId, int] = {}
+    if caps_substitutes(request.job.core):
+        sizes = compute_size_factors(found.roster)
+        scores = scores._replace(reputation=cap_at_median(found.roster, scores.reputation))
+    roster = Roster(network=request.network, entries=_weigh_roster(found.roster, scores, factors, sizes))
     return Match(_build_agreement(request, found.roster, roster, found.terms), roster, tuple(removed), factors)
 
 
@@ -188,9 +194,10 @@ def _weighs_prices(core: JobCore) -> bool:
 
 
 def _weigh_roster(
-    listings: Sequence[Listing], scores: Scores, factors: Mapping[NodeId, int]
+    listings: Sequence[Listing], scores: Scores, factors: Mapping[NodeId, int], sizes: Mapping[NodeId, int]
 ) -> tuple[RosterEntry, ...]:
-    """Return the entries of a roster, with weights that follow score, load and the `factors` of the prices."""
+    """Return the entries of a roster, with weights that follow score, load, the `factors` of the prices, and those of
+    the `sizes`."""
     loads = {_provider(item): scores.load_per_mille.get(_provider(item), 0) for item in listings}
     usual_loads = [load for provider, load in loads.items() if factors.get(provider, FULL_PPM) >= DEAR_BELOW_PPM]
     usual_load = sum(usual_loads) // max(1, len(usual_loads))
@@ -203,7 +210,7 @@ def _weigh_roster(
             # An expensive provider stays idle while the others work through a batch, which must not raise its weight.
             load = max(load, usual_load)
         lowered = weight(scores.reputation.get(provider, 0), load) * factor // FULL_PPM
-        entries.append(_build_entry(listing, max(1, lowered)))
+        entries.append(_build_entry(listing, max(1, lowered * sizes.get(provider, FULL_PPM) // FULL_PPM)))
     return tuple(entries)
 
 
@@ -274,7 +281,7 @@ def _match_call(
     if terms.total_micro > core.budget_micro:
         detail = above_budget("call", terms.total_micro, core.budget_micro)
         return NoMatch("UnaffordableJob", detail, excluded, MicroCredits(terms.total_micro))
-    roster = Roster(network=request.network, entries=_weigh_roster(pool, scores, {}))
+    roster = Roster(network=request.network, entries=_weigh_roster(pool, scores, {}, {}))
     drawn = _build_agreement(request, pool, roster, terms)
     return Match(msgspec.structs.replace(drawn, roster=core.call.contract, reserves=0), roster, excluded)
 

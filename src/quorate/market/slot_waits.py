@@ -9,10 +9,12 @@ from __future__ import annotations
 
 from quorate.market.bonds import count_paid_days
 from quorate.market.pricing import term_ms_least
+from quorate.model.buying import FIRM
 from quorate.model.demands import Proof, Timeouts
 from quorate.model.job import JobCore
 from quorate.model.network import Genesis
 from quorate.model.units import DAY_MS, ROUNDS_MAX, Millis
+from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
 
 TRANSFER_MS = 300_000
@@ -22,6 +24,11 @@ SLOT_WAIT_MS = DAY_MS - 1
 millisecond lets a node distinguish this default from a user's explicit timeout of one day."""
 LONG_TIMEOUT_MS_MIN = 900_000
 """With a shorter transfer timeout, a busy member is replaced instead of awaited."""
+QUICK_START_MS = 60_000
+"""For this long after its first assignments, a job replaces every member that drops out. Such a member has the same
+effect on the odds as a provider that was already absent at the draw."""
+LATE_SUBSTITUTES_MAX = 1
+"""How many substitutes a vote can get after that time, in all of its rounds together."""
 TERM_MARGIN_MS = 1_800_000
 """The part of the longest term that waiting leaves unused. It covers the settlement, clocks that differ, and the
 somewhat longer timeouts of a jury."""
@@ -57,6 +64,18 @@ def may_prefer_idle_providers(core: JobCore) -> bool:
 def is_patient_vote(core: JobCore) -> bool:
     """Return whether the job's result is compared with another, and its members keep their places while they wait."""
     return keeps_waiting_members(core.timeouts) and not may_prefer_idle_providers(core)
+
+
+def caps_substitutes(core: JobCore) -> bool:
+    """Return whether the job is a vote that waits for members that are away, and so needs few substitutes.
+
+    A preemptible job needs a substitute for each preemption. Jobs on secret shares, contract calls and juries get none.
+    """
+    is_firm = core.buy is None or core.buy.hold.kind == FIRM.kind
+    has_spare_members = not (core.is_drawn_by_ledger or tier_of(core).is_joint)
+    method = method_of(core.proof)
+    is_vote = method.places > 1 and not method.may_reexecute
+    return is_vote and is_firm and has_spare_members and keeps_waiting_members(core.timeouts)
 
 
 def extend_transfer_ms(least: Timeouts, proof: Proof, genesis: Genesis, *, has_bond: bool) -> Millis:

@@ -6,6 +6,7 @@ if it cannot overlap a reservation of its slot. *Stoppable* jobs get the rest, a
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
@@ -26,6 +27,7 @@ class SlotUser(NamedTuple):
     slots: int = 0
     began_ms: int = 0
     has_notice: bool = False
+    user: bytes = b""  # the job's requester
 
     @property
     def is_firm(self) -> bool:
@@ -68,7 +70,8 @@ def _plan_reserved(hold: Hold | None, jobs: Sequence[SlotUser], now_ms: int, fou
 def _plan_firm(slots: int, kept: Mapping[bytes, Hold], jobs: Sequence[SlotUser], now_ms: int, found: Moves) -> int:
     """Add the decisions for firm jobs to `found`, and return how many slots these jobs occupy or wait for."""
     used, waiting = sum(job.slots for job in jobs), 0
-    for job in (job for job in jobs if not job.slots):
+    held = Counter(job.user for job in jobs for _ in range(job.slots))
+    for job in sorted((job for job in jobs if not job.slots), key=lambda job: held[job.user]):
         room = slots - count_peak_reserved(kept.values(), now_ms, now_ms + NOTICE_MS + job.run_ms)
         if room <= 0:
             found.refuse[job.key] = "its machines are reserved"

@@ -9,7 +9,7 @@ from tests.support.networks.halted import CLOCKS, LONG_RUN, halted
 from tests.support.values import quorum
 
 from quorate.crypto.digests import value_digest
-from quorate.jobs.requester.state import GAVE_UP, NEVER_STARTED, Tick
+from quorate.jobs.requester.state import GAVE_UP, NEVER_STARTED, STAYED_AWAY, TOO_FEW_LEFT, Tick
 from quorate.jobs.requester.statements import build_assignment
 from quorate.jobs.requester.timeouts import RUN_GRACE_MS, phase_deadline
 from quorate.market.slot_waits import LONG_TIMEOUT_MS_MIN, TRANSFER_MS
@@ -60,11 +60,25 @@ def test_members_that_start_at_the_last_moment_may_finish_if_they_are_enough(sta
     assert phase_deadline(play.state) == end_ms + more_ms
 
 
-def test_an_early_refusal_brings_a_substitute():
+REFUSED = "refused: other jobs hold the memory"
+
+
+def test_a_refusal_in_the_first_minute_brings_a_substitute():
+    play = waiting()
+    refuse(play, 0)
+    assert fates(play) == [REFUSED, "", "", "", ""]
+
+
+def test_later_refusals_bring_one_substitute_once_it_is_needed_and_then_end_the_job():
     play = waiting()
     play.wait(play.town.now + WAIT_MS // 2)
     refuse(play, 0)
-    assert fates(play) == ["refused: other jobs hold the memory", "", "", "", ""]
+    assert fates(play) == [REFUSED, "", "", ""]
+    refuse(play, 1)
+    assert fates(play) == [REFUSED, REFUSED, "", "", ""]
+    refuse(play, 2)
+    assert (fates(play), play.state.error) == ([*[REFUSED] * 3, *[TOO_FEW_LEFT] * 2], "JobRejected")
+    assert "other jobs hold the memory" in play.state.detail
 
 
 def test_members_that_give_up_the_wait_leave_their_places_empty():
@@ -74,9 +88,10 @@ def test_members_that_give_up_the_wait_leave_their_places_empty():
     assert (fates(play), play.state.error) == ([GAVE_UP, "", "", ""], "")
 
     lost = play.state.current.slots[1].member
-    play.town.now += TRANSFER_MS + 1
-    play.feed(Tick({who.node_id: play.town.now for who in play.town.providers if who.node_id != lost}))
-    assert fates(play) == [GAVE_UP, "silent", "", "", ""], "only the absent member is replaced"
+    for _ in range(2):  # the first tick finds it away, and the second ends the wait for its return
+        play.town.now += TRANSFER_MS + 1
+        play.feed(Tick({who.node_id: play.town.now for who in play.town.providers if who.node_id != lost}))
+    assert fates(play) == [GAVE_UP, STAYED_AWAY, "", "", ""], "only the absent member is replaced"
 
     refuse(play, 2)
     assert (play.state.state, play.state.error, len(fates(play))) == ("timed_out", "TransferTimeout", 5)

@@ -59,7 +59,7 @@ from quorate.jobs.member.statements import (
     is_valid_peer_reveal,
 )
 from quorate.market.channel_dues import due_micro
-from quorate.market.slot_waits import SLOT_WAIT_MS, TRANSFER_MS
+from quorate.market.slot_waits import QUICK_START_MS, SLOT_WAIT_MS, TRANSFER_MS
 from quorate.market.unfinished_runs import NO_USE
 from quorate.model.assignment import Assignment, CancelOrder
 from quorate.model.claim import DeliveryAck, Opening, RoundAbort, RoundClose
@@ -105,6 +105,8 @@ AT_WORK = (*UNFINISHED, "stopping")
 BALLOT = ("committed", "opened", "delivered")  # the stages in which the provider takes part in the vote
 OPENINGS_MAX = 64
 RUNS_MAX = 2  # after this many interrupted starts of the program, the job is refused
+LONG_RUNS_MAX = 10
+"""The limit instead of `RUNS_MAX` if the last run began long ago. Desktops are switched off during long jobs."""
 
 
 def begin(assignment: Signed, brief: bytes, now: Millis) -> LeaseStep:
@@ -603,12 +605,13 @@ def _on_transaction_refused(state: LeaseState, event: TransactionRefused, now: M
 def _on_restarted(state: LeaseState, event: Restarted, now: Millis) -> LeaseStep:
     """Continue an assigned job after the provider has restarted: resend messages, and start unfinished work again.
 
-    If the process has died twice while it ran this job, the job may be the cause, so the provider refuses it.
+    If the process has died repeatedly while it ran this job, the job may be the cause, so the provider refuses it.
 
     `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
     """
-    if state.stage in UNFINISHED and state.runs >= RUNS_MAX:
-        return _refuse(state, f"this provider's process ended {RUNS_MAX} times while it ran the job", now)
+    runs_max = RUNS_MAX if now < state.since_ms + QUICK_START_MS else LONG_RUNS_MAX
+    if state.stage in UNFINISHED and state.runs >= runs_max:
+        return _refuse(state, f"this provider's process ended {state.runs} times while it ran the job", now)
     if state.stage in UNFINISHED:
         return _enter_stage(state, "new", now, started=False, acked=False), (Check(),)
     if state.stage == "stopping":

@@ -412,11 +412,12 @@ def _on_tick_in_round(state: JobState, event: JobEvent, now: Millis) -> JobStep:
         return waited
     # A member that has timed out is replaced by a reserve, and the round gets more time.
     state, replaced = rounds.drop_departed_members(state, event.departed, now)
+    state, awaited = rounds.follow_absences(state, event, now)
     state, challenges = enclave_challenges.on_tick(state, event.heard, now)
     state, effects = rounds.on_tick(state, event.heard, now)
     if state.stage == "round" and now >= phase_deadline(state):
         return endings.on_phase_timeout(state, now)
-    return state, (*replaced, *challenges, *effects)
+    return state, (*replaced, *awaited, *challenges, *effects)
 
 
 def _on_peer_returned(state: JobState, event: JobEvent, now: Millis) -> JobStep:

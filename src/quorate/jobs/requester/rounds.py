@@ -6,6 +6,7 @@ round ends without a quorum, a new round starts with members that were in no ear
 only if its node sends nothing at all, so that concurrent jobs do not shorten one another's timeouts. A member that
 waits for a free worker is replaced only if the transfer timeout is short (`market/slot_waits.py`). If enough others
 have committed, the round closes without a slow member. A dropped member that had accepted the job is told to stop.
+After a vote's first minute, `absences.py` limits these replacements.
 
 A round has `width` positions, and a `Slot` records each provider that has held one. `live` are those not dropped.
 """
@@ -18,17 +19,20 @@ import msgspec
 
 from quorate.crypto.digests import remembered_digest
 from quorate.jobs.events import Received
-from quorate.jobs.requester import endings, spare_members, split_votes
+from quorate.jobs.requester import absences, endings, spare_members, split_votes
 from quorate.jobs.requester.state import (
     GAVE_UP,
     GOODBYE,
     LATE,
     NEVER_STARTED,
+    STAYED_AWAY,
+    TOO_FEW_LEFT,
     Arrival,
     JobState,
     JobStep,
     Round,
     Slot,
+    Tick,
     find_slot,
     note,
     replace,
@@ -121,7 +125,7 @@ def on_message(state: JobState, event: Received, now: Millis) -> JobStep:
     slot = find_slot(state.current, event.sender)
     if slot is None or slot.gone or value.member != event.sender:
         return state, ()
-    slot = msgspec.structs.replace(slot, heard_ms=now)
+    slot = msgspec.structs.replace(slot, heard_ms=now, away_ms=msgspec.UNSET)
     if isinstance(value, Ack):
         return _on_ack(state, slot, value, event, now)
     if isinstance(value, Started):
@@ -196,12 +200,12 @@ def _record_enough_commits(state: JobState, now: Millis) -> JobState:
     """Return the job's state with `now` recorded if, for the first time, enough providers have committed to a result to
     decide the job.
 
-    The wait for the others is computed from that time.
+    The wait for the others is computed from that time. A provider that is away does not count: it could not reveal.
 
     `now` is the node's time in Unix milliseconds.
     """
     current = state.current
-    committed = sum(slot.commit is not None for slot in current.live)
+    committed = sum(slot.commit is not None and not slot.away_ms for slot in current.live)
     if current.enough_ms or committed < method_of(state.terms.proof).needed(current.width):
         return state
     return with_round(state, msgspec.structs.replace(current, enough_ms=now))
@@ -219,6 +223,9 @@ def _close_if_ready(state: JobState, now: Millis) -> JobStep:
     method = method_of(state.terms.proof)
     live = current.live
     if any(slot.commit is None for slot in live):
+        return state, ()
+    # A closed round could neither wait for a member that is away, nor replace it.
+    if absences.must_stay_open(state, now):
         return state, ()
     # The secret seed and the first commitment decide about a re-run, so the member could not predict it when it
     # committed (R13).
@@ -248,7 +255,7 @@ def _close_if_ready(state: JobState, now: Millis) -> JobStep:
 
 def _abort_round(state: JobState, now: Millis) -> JobStep:
     """End a round of the job in which too few providers have committed to a result, without revealing any, and start
-    the next one.
+    the next one. A long vote ends instead, because a new round would give it a whole cohort of substitutes.
 
     `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
     """
@@ -261,7 +268,8 @@ def _abort_round(state: JobState, now: Millis) -> JobStep:
     state = with_round(state, msgspec.structs.replace(current, abort=abort, tally=tally))
     state = note(state, now, f"round {current.number} aborted: too few commitments")
     aborts = tuple(Send(slot.member, abort) for slot in current.slots if slot.commit)
-    state, effects = start_round(state, now)
+    is_last = absences.is_long_vote(state, now) and state.settlement is None
+    state, effects = split_votes.collect_or_reject(state, now) if is_last else start_round(state, now)
     return state, (*aborts, *effects)
 
 
@@ -319,7 +327,7 @@ def _close_without_late_members(state: JobState, heard: Mapping[NodeId, Millis],
     """
     late = [slot for slot in state.current.live if slot.commit is None]
     silent = [slot for slot in late if now >= slot.last_heard(heard) + QUIET_MS]
-    if now < compute_wait_deadline(state) and silent != late:
+    if now < compute_wait_deadline(state) and (silent != late or absences.awaits_every_member(state, now)):
         return state, ()
     effects = list(_request_roll_call(state) if silent else ())
     for slot in late:
@@ -351,7 +359,7 @@ def drop_departed_members(state: JobState, departed: frozenset[NodeId], now: Mil
     """
     effects: list[Effect] = []
     while departed:
-        if slot := _find_dispensable_slot(state, departed):
+        if not absences.is_long_vote(state, now) and (slot := _find_dispensable_slot(state, departed)):
             effects.extend(_request_roll_call(state))
             state, more = replace_member(state, slot, GOODBYE, now)
         elif _are_reveals_exhausted(state, departed):
@@ -393,8 +401,7 @@ def _fill_positions(state: JobState, now: Millis) -> JobStep:
     current = state.current
     if state.terms.is_joint and not any(slot.commit for slot in current.live):
         return endings.abort_session(state, now)
-    left_empty = sum(slot.gone == GAVE_UP for slot in current.slots)
-    spare = spare_members.list_spare_members(state)[: current.width - len(current.live) - left_empty]
+    spare = absences.list_substitutes(state, now)[: absences.count_free_positions(state)]
     fresh = tuple(Slot(member=member, asked_ms=now, assigned_ms=now, probed_ms=now, heard_ms=now) for member in spare)
     if fresh:
         state = with_round(state, msgspec.structs.replace(current, slots=(*current.slots, *fresh)))
@@ -403,7 +410,13 @@ def _fill_positions(state: JobState, now: Millis) -> JobStep:
     method = method_of(state.terms.proof)
     if method.reexecuted(current.width) and len(current.live) < method.needed(current.width):
         return _abort_round(state, now)
-    return _close_if_ready(state, now)
+    effects: list[Effect] = []
+    if absences.is_long_vote(state, now) and not absences.can_reach_quorum(state):
+        for slot in (slot for slot in current.live if slot.commit is None):
+            state, stop = _drop_member(state, slot, TOO_FEW_LEFT, now)
+            effects.extend(stop)
+    state, closing = _close_if_ready(state, now)
+    return state, (*effects, *closing)
 
 
 def _on_reveal(state: JobState, slot: Slot, opening: Opening, now: Millis) -> JobStep:
@@ -536,6 +549,26 @@ def on_tick(state: JobState, heard: Mapping[NodeId, Millis], now: Millis) -> Job
     return state, (*effects, *more)
 
 
+def follow_absences(state: JobState, tick: Tick, now: Millis) -> JobStep:
+    """Record which members of a long vote are away, and use a substitute if the round has waited for them long enough.
+
+    `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
+    """
+    if state.stage != "round" or not absences.is_long_vote(state, now):
+        return state, ()
+    marked = absences.mark_absences(state, tick, now)
+    needed = method_of(state.terms.proof).needed(state.current.width)
+    if sum(slot.commit is not None and not slot.away_ms for slot in marked.current.live) < needed:
+        marked = with_round(marked, msgspec.structs.replace(marked.current, enough_ms=Millis(0)))
+    state = _record_enough_commits(marked, now)
+    if slot := absences.find_overdue_member(state, now):
+        if not absences.count_free_positions(state):
+            return replace_member(state, slot, STAYED_AWAY, now)
+    elif len(state.current.live) >= needed:
+        return _close_if_ready(state, now)
+    return _fill_positions(state, now)
+
+
 def _compute_allowed_silence_ms(state: JobState, last_ms: Millis) -> int:
     """Return for how many milliseconds a provider may be silent before the job drops it.
 
@@ -544,7 +577,7 @@ def _compute_allowed_silence_ms(state: JobState, last_ms: Millis) -> int:
     `last_ms`. A contract call omits the time for a restart, so that a silent provider is reported before the next call.
     """
     if spare_members.list_spare_members(state) or spare_members.select_next_cohort(state)[0]:
-        # If the vote waits for busy members, a long round allows more silence. Otherwise a short outage would replace
+        # If the job waits for busy members, a long round allows more silence. Otherwise a short outage would replace
         # every member that is still working.
         is_patient = is_patient_vote(state.value.core)
         return max(SILENCE_MS, min(last_ms - state.stage_ms, TRANSFER_MS)) if is_patient else SILENCE_MS
@@ -567,9 +600,8 @@ def _find_reason_to_drop(state: JobState, slot: Slot, heard: Mapping[NodeId, Mil
     if slot.commit is not None:
         return ""
     last_ms = slot.last_heard(heard)
-    if now > last_ms + SILENCE_MS and now > last_ms + _compute_allowed_silence_ms(
-        state, last_ms
-    ):  # the first test is a cheap shortcut
+    is_silent = now > last_ms + SILENCE_MS and not absences.is_long_vote(state, now)
+    if is_silent and now > last_ms + _compute_allowed_silence_ms(state, last_ms):
         return _classify_silence(slot)
     if slot.started_ms and now > compute_commit_deadline(state, slot) + RUN_GRACE_MS:
         return "timed out waiting for its result"
@@ -620,7 +652,7 @@ def _resend_unanswered(state: JobState, heard: Mapping[NodeId, Millis], now: Mil
             continue
         retry = _build_retry(state, slot)
         may_skip = (now - slot.assigned_ms) // PROBE_MS % (SKIPPED_RESENDS + 1)
-        if may_skip and _is_at_work(state, slot, heard, now):
+        if may_skip and (slot.away_ms or _is_at_work(state, slot, heard, now)):
             current = with_slot(current, msgspec.structs.replace(slot, probed_ms=now))
         elif retry:
             current = with_slot(current, msgspec.structs.replace(slot, probed_ms=now))
@@ -644,7 +676,7 @@ def on_member_returned(state: JobState, member: NodeId, now: Millis) -> JobStep:
     """Resend the job's pending message to the provider `member`, which is online again. It may have crashed, and must
     then run the program again.
 
-    Its timeouts restart, but only the first time.
+    Its timeouts restart, but only the first time. In a long vote its run may begin again until the transfer timeout.
 
     `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
     """
@@ -659,6 +691,9 @@ def on_member_returned(state: JobState, member: NodeId, now: Millis) -> JobStep:
     if slot.commit is None and not slot.came_back:
         slot = msgspec.structs.replace(_restart_member_timeouts(slot, now), came_back=True)
         state = with_round(state, with_slot(state.current, slot))
+    elif slot.commit is None and absences.may_begin_again(state, slot, now):
+        slot = msgspec.structs.replace(slot, started_ms=Millis(0))
+        state = with_round(state, with_slot(state.current, slot))
     return state, _build_retry(state, slot)
 
 
@@ -667,7 +702,7 @@ def _build_retry(state: JobState, slot: Slot) -> tuple[Effect, ...]:
     commitment, vote or result.
     """
     if state.stage == "round":
-        return _send_assignments(state, slot.member, again=True) if slot.commit is None else ()
+        return _send_assignments(state, slot.member, again=True) if is_awaited(state, slot) else ()
     assert state.current.close is not None
     return (
         (Send(slot.member, state.current.close), *endings.forward_reveals(state, slot))
@@ -679,7 +714,7 @@ def _build_retry(state: JobState, slot: Slot) -> tuple[Effect, ...]:
 def is_awaited(state: JobState, slot: Slot) -> bool:
     """Return whether the requester's node still expects a message about the job from the provider in `slot`."""
     if state.stage == "round":
-        return slot.commit is None
+        return slot.commit is None or bool(slot.away_ms)
     if state.stage == "stopping":
         return slot.member not in state.stopped
     if slot.commit is None:

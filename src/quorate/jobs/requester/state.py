@@ -50,10 +50,12 @@ Stage = Literal[
 StateWord = Literal["pending", "assigned", "running", "completed", "failed", "timed_out", "cancelled", "rejected"]
 """The state of a job as its owner sees it."""
 NOTES_MAX = 64
-GOODBYE = "said goodbye"  # This and the next three are reasons for `Slot.gone`.
+GOODBYE = "said goodbye"  # This and the following constants are reasons for `Slot.gone`.
 LATE = "late, enough others were done"
 NEVER_STARTED = "timed out waiting for it to start"
 GAVE_UP = "gave up waiting for a free slot"
+STAYED_AWAY = "did not return in time"
+TOO_FEW_LEFT = "too few others were left for a quorum"
 
 
 class Slot(msgspec.Struct, frozen=True, kw_only=True):
@@ -91,11 +93,18 @@ class Slot(msgspec.Struct, frozen=True, kw_only=True):
     refuted: bool = False
     statement: StarkStatement | None = None
     is_repeating: bool | msgspec.UnsetType = msgspec.UNSET
+    away_ms: Millis | msgspec.UnsetType = msgspec.UNSET
+    """Since when the provider has been away, in a vote that waits for its return (`absences.py`)."""
 
     @property
     def may_have_been_busy(self) -> bool:
         """Whether the provider had accepted the job, and lost its position only because it was slower than others."""
         return self.ack is not None and self.gone in (LATE, NEVER_STARTED, GAVE_UP)
+
+    @property
+    def may_have_been_away(self) -> bool:
+        """Whether the provider was offline when it lost its position, or when its round closed."""
+        return bool(self.away_ms) or self.gone in ("silent", "unreached", GOODBYE)
 
     def last_heard(self, heard: Mapping[NodeId, Millis]) -> Millis:
         """Return the time of this provider's latest message.

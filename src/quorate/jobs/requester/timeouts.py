@@ -46,6 +46,9 @@ STOP_PROBE_MS = 400
 STOP_SILENCE_MS = 1_500
 """The node stops waiting for a member that is silent this long after an order to stop. If that member still runs the
 job, the node responds to its next heartbeat with the order again."""
+HASTY_FACTOR = 10
+HASTY_RUN_MS_MIN = 10_000
+"""A commitment is *hasty* if another member's run took at least this long, and `HASTY_FACTOR` times as long."""
 METER_TOLERANCE_MS = 1_000
 """By how much the running time that a member bills may exceed the time that this node has measured."""
 
@@ -101,13 +104,13 @@ def _compute_round_deadline(state: JobState) -> Millis:
 
     Until every provider has started, the transfer timeout counts from the last assignment. Then the run timeout counts
     from the last start. With a long transfer timeout, the providers that have started may finish their runs even after
-    it expires, if they are enough for a result.
+    it expires, if they are enough for a result. A provider that is away is awaited like one that has not started.
     """
     timeouts = state.value.core.timeouts
     live = state.current.live
     starts = [slot.started_ms + _compute_repeat_ms(state, slot) for slot in live if slot.started_ms]
     run_end_ms = max(starts, default=state.stage_ms) + timeouts.run_ms + timeouts.prove_ms + 2 * RUN_GRACE_MS
-    waiting = [slot.assigned_ms for slot in live if not slot.started_ms]
+    waiting = [slot.assigned_ms for slot in live if slot.away_ms or not slot.started_ms]
     if not waiting:
         return Millis(run_end_ms)
     if state.terms.is_joint:
@@ -116,7 +119,11 @@ def _compute_round_deadline(state: JobState) -> Millis:
         return Millis(max(*waiting, state.current.enough_ms) + timeouts.transfer_ms)
     transfer_end_ms = max(waiting) + timeouts.transfer_ms
     if keeps_waiting_members(timeouts) and len(starts) >= method_of(state.terms.proof).needed(state.current.width):
-        return Millis(max(transfer_end_ms, run_end_ms))
+        transfer_end_ms = max(transfer_end_ms, run_end_ms)
+    if any(slot.away_ms for slot in live):
+        # Any later, the members that have committed could have the ledger pay them, and be away when the result is due.
+        first_ms = min((slot.committed_ms for slot in live if slot.commit), default=transfer_end_ms)
+        transfer_end_ms = min(transfer_end_ms, first_ms + timeouts.until_commit_ms)
     return Millis(transfer_end_ms)
 
 
@@ -173,19 +180,33 @@ def compute_wait_deadline(state: JobState) -> Millis:
         return _compute_round_deadline(state)
     patience_ms = enough_ms - state.stage_ms
     if keeps_waiting_members(state.value.core.timeouts):
-        if _needs_every_vote(state):
+        if needs_every_vote(state):
             return _compute_round_deadline(state)
         patience_ms = min(patience_ms, TRANSFER_MS + _estimate_remaining_run_ms(state))
     return Millis(min(enough_ms + max(PATIENCE_MS, patience_ms), _compute_round_deadline(state)))
 
 
-def _needs_every_vote(state: JobState) -> bool:
-    """Return whether the round must wait for every member that is online: in a jury, or in the last of several rounds.
+def needs_every_vote(state: JobState) -> bool:
+    """Return whether the round must wait for every member: in a jury, after another round, or beside a suspect member.
 
-    If a round closes with just enough votes, one false vote leaves it without a quorum. In these two cases no round
-    follows, so that would end the job, and a dishonest provider has probably been involved already.
+    If a round closes with just enough votes, one false vote leaves it without a quorum, and the honest runs are lost.
+    In these cases a dishonest provider is likely. After a jury's round, no other follows.
     """
-    return state.value.core.disputes is not None or len(state.rounds) == state.terms.rounds > 1
+    return state.value.core.disputes is not None or len(state.rounds) > 1 or _depends_on_hasty_votes(state)
+
+
+def _depends_on_hasty_votes(state: JobState) -> bool:
+    """Return whether the round has enough commitments only because some came too soon for the job to have been run,
+    and whether its other members would be enough without those."""
+    live = state.current.live
+    longest_ms = max((slot.committed_ms - slot.started_ms for slot in live if slot.commit), default=0)
+    if longest_ms < HASTY_RUN_MS_MIN:
+        return False
+    careful = [
+        slot for slot in live if not slot.commit or HASTY_FACTOR * (slot.committed_ms - slot.asked_ms) > longest_ms
+    ]
+    needed = method_of(state.terms.proof).needed(state.current.width)
+    return sum(slot.commit is not None for slot in careful) < needed <= len(careful)
 
 
 def _estimate_remaining_run_ms(state: JobState) -> int:
@@ -225,6 +246,8 @@ def describe_awaited(state: JobState) -> str:
         fix = "submit the job again, and keep the client running until the job is accepted"
         return f"the client that submitted it to send the key of its input; fix: {fix}"
     live = state.current.live
+    if state.stage == "round" and (away := [slot for slot in live if slot.away_ms]):
+        return f"{_name_providers(state, away)} to come back online; fix: submit the job again"
     if state.stage == "round" and (unstarted := [slot for slot in live if not slot.started_ms]):
         return f"{_name_providers(state, unstarted)} to fetch its input, get a free slot and start the program"
     if state.stage == "round":
@@ -254,5 +277,5 @@ def name_running_timeout(state: JobState) -> str:
     if state.stage == "here":
         return "run"
     if state.stage == "round":
-        return "transfer" if any(not slot.started_ms for slot in state.current.live) else "run"
+        return "transfer" if any(slot.away_ms or not slot.started_ms for slot in state.current.live) else "run"
     return "verify" if state.stage in ("opening", "delivering", "collecting") else "none"

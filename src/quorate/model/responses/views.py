@@ -89,6 +89,8 @@ class JobView(msgspec.Struct, frozen=True):
         runs_failed: How many runs of a `completed` array, or calls of a `map`, have failed. Only a client that can
             open the result knows that. It is None otherwise, and for other jobs.
         runs: The number of runs or calls among which `runs_failed` were counted, or None.
+        away: How many providers of this round are offline, and keep their places until they return.
+        is_split: Whether the providers of the latest round have revealed different results.
     """
 
     job: str
@@ -143,6 +145,8 @@ class JobView(msgspec.Struct, frozen=True):
     seals_program: bool = False
     runs_failed: int | None = None
     runs: int | None = None
+    away: Small = 0
+    is_split: bool = False
 
     def __post_init__(self) -> None:
         """`phase` equals `doing`. A node of release 0.2.0 omits it."""
@@ -221,7 +225,7 @@ class JobView(msgspec.Struct, frozen=True):
         if self.ended or not self.round:
             return self.doing
         what = "results revealed" if self.doing == VERIFYING else "providers replied"
-        return f"{self.doing} ({self.replied}/{self.replicas} {what})"
+        return f"{self.doing} ({self.replied}/{self.replicas} {what}{self._away_text})"
 
     @property
     def progress_line(self) -> str:
@@ -229,7 +233,11 @@ class JobView(msgspec.Struct, frozen=True):
         if self.ended or not self.round:
             return self.doing
         what = "results shown" if self.doing == VERIFYING else "providers done"
-        return f"{self.doing} ({self.replied} of {self.replicas} {what})"
+        return f"{self.doing} ({self.replied} of {self.replicas} {what}{self._away_text})"
+
+    @property
+    def _away_text(self) -> str:
+        return f", {self.away} offline" if self.away else ""
 
 
 class MemberPulse(msgspec.Struct, frozen=True):
@@ -374,7 +382,14 @@ class Risk(msgspec.Struct, frozen=True):
     by_price: bool = False
     """Set for an auction, in which colluders are assumed to bid lowest, and so to be chosen."""
     under_load: str = ""
-    """A sentence on how busy providers can raise the odds of a wrong result. It is empty if they cannot."""
+    """Sentences on how busy or absent providers can raise the odds of a wrong result. Empty if they cannot."""
+    worst_wrong_ppb: Small | None = None
+    """The odds of a wrong result if every substitute and further round helps the colluders. None if the job is not
+    decided by a draw and a vote, or if the node is older than release 0.6.2."""
+    thin_operators: Small = 0
+    """Two thirds of the operators, or as many as a round needs. A batch waits while fewer are online."""
+    thin_wrong_ppb: Small | None = None
+    """Like `worst_wrong_ppb`, if only `thin_operators` are online, and all colluders are among them."""
 
 
 class SessionQuote(msgspec.Struct, frozen=True):

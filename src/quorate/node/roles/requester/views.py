@@ -16,6 +16,7 @@ from quorate.crypto.digests import body_digest, value_digest
 from quorate.errors import JobError, NotFinished, QuorateError, ResultGone
 from quorate.jobs.explain import list_outvoted_operators, list_setbacks
 from quorate.jobs.requester import local_jobs
+from quorate.jobs.requester.absences import count_missing_members
 from quorate.jobs.requester.endings import ABANDONED
 from quorate.jobs.requester.receipt import KeptKeys, list_drawn_members
 from quorate.jobs.requester.receipt import build_receipt as concluded
@@ -34,6 +35,7 @@ from quorate.node.node import Node
 from quorate.node.roles.requester.buying.market_state import MarketState
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
+from quorate.verify.verdicts import vote_of
 
 NO_DRAWS = Draws(draws=(), handovers=(), rosters=(), offers=(), bundles=(), stamps=())
 
@@ -267,7 +269,14 @@ def view_of(state: JobState, now_ms: Millis, *, notes: bool = True) -> JobView:
         kind=job.core.program.kind,
         entry=job.core.program.entry,
         contract=job.core.call.contract.hex() if job.core.call else "",
+        away=sum(bool(slot.away_ms) for slot in state.current.live) if state.stage == "round" else 0,
+        is_split=_is_split(state),
     )
+
+
+def _is_split(state: JobState) -> bool:
+    openings = (slot.opening for past in state.rounds[-1:] for slot in past.slots if slot.opening)
+    return len({vote_of(opening) for opening in openings} - {None}) > 1
 
 
 def marked(view: JobView, mark: SpotMark) -> JobView:
@@ -291,6 +300,8 @@ def doing(state: JobState) -> str:
         return state.state.replace("_", " ")
     if state.stage == "wraps":
         return "waiting for the input key" if state.wraps_keys and not state.wraps else "assigning"
+    if state.stage == "round" and any(slot.away_ms for slot in state.current.live) and count_missing_members(state):
+        return "waiting for providers to return"
     if state.stage == "round":
         return "executing" if any(slot.started_ms or slot.commit for slot in state.current.live) else "distributing"
     words = {"escrow": "opening escrow", "opening": VERIFYING, "here": "running here", "done": state.state}

@@ -7,9 +7,11 @@ from collections.abc import Callable
 import msgspec
 
 from quorate.execute.functions.added.names import find_model
+from quorate.jobs.requester.absences import is_long_vote
 from quorate.jobs.requester.state import JobState, Slot
 from quorate.jobs.requester.timeouts import overstates_time
-from quorate.market.local_reputation import GATE, Experience, Lesson, VoteHistory, score_histories
+from quorate.market.local_reputation import GATE, Experience, Lesson, VoteHistory, is_dissent_proven, score_histories
+from quorate.market.slot_waits import caps_substitutes
 from quorate.model.job import JobCore
 from quorate.model.units import NodeId
 from quorate.node.loop.loop_turn import Turn
@@ -26,6 +28,8 @@ class _Saved(msgspec.Struct, frozen=True):
     operator: str
     kind: str
     experience: Experience
+    accusers: tuple[str, ...] = ()
+    """The operators that have outvoted this one, as long as they are too few to exclude it from votes."""
 
 
 class _Histories(msgspec.Struct, frozen=True):
@@ -39,29 +43,38 @@ class LocalReputation:
     def __init__(self, node: Node) -> None:
         self._node = node
         self._known: dict[tuple[str, str], Experience] = {}
+        self._accusers: dict[tuple[str, str], tuple[str, ...]] = {}
         self._absence_counted_ms: dict[NodeId, int] = {}
 
     def restore(self) -> None:
         for _, row in self._node.ports.store.scan(ROWS):
             saved = unpack(row, _Saved)
             self._known[saved.operator, saved.kind] = saved.experience
+            self._accusers[saved.operator, saved.kind] = saved.accusers
 
     def score(self, operator: str, kind: str) -> int:
         """Return the operator's score, from 0 to 10,000. An unknown operator has 5,000."""
         known = self._known.get((operator, kind))
         return known.at(self._node.ports.clock.now_ms()) if known else Experience().score
 
-    def learn(self, operator: str, kind: str, lesson: Lesson, turn: Turn) -> None:
+    def learn(self, operator: str, kind: str, lesson: Lesson, turn: Turn, accusers: tuple[str, ...] = ()) -> None:
+        """Update the operator's score. A `wrong` result with `accusers` does not exclude it from votes."""
         after = self._known.get((operator, kind), Experience()).after(lesson, self._node.ports.clock.now_ms())
+        if lesson != "wrong" and after.score < GATE:
+            accusers = self._accusers.get((operator, kind), ())
+        turn.put(self._accusers, (operator, kind), accusers)
         turn.put(self._known, (operator, kind), after)
-        turn.save(ROWS, f"{kind} {operator}".encode(), pack(_Saved(operator, kind, after)))
+        turn.save(ROWS, f"{kind} {operator}".encode(), pack(_Saved(operator, kind, after, accusers)))
 
     def load_scores(self, core: JobCore) -> Callable[[str], int]:
         """Return a function that gives an operator's score for this job."""
         own = score_histories(self._load_histories(core), self._node.now()) if core.program.may_split else {}
+        is_vote = caps_substitutes(core)
 
         def score(operator: str) -> int:
             shared = self.score(operator, core.program.kind)
+            if is_vote and self._accusers.get((operator, core.program.kind)):
+                shared = max(shared, GATE)
             return shared if shared < GATE else own.get(operator, shared)
 
         return score
@@ -72,7 +85,8 @@ class LocalReputation:
         lessons = [] if core.demands.operators else _list_lessons(state, self._should_count)
         if not core.program.may_split:
             for operator, lesson in lessons:
-                self.learn(operator, core.program.kind, lesson, turn)
+                accusers = self._list_unproven_accusers(state, operator) if lesson == "wrong" else ()
+                self.learn(operator, core.program.kind, lesson, turn, accusers)
         elif lessons:
             histories = self._load_histories(core)
             for operator, lesson in lessons:
@@ -80,6 +94,18 @@ class LocalReputation:
             self._node.expiry_index.rows.put(HISTORIES, _build_key(core), pack(_Histories(histories)))
             self._node.expiry_index.use([(HISTORIES, _build_key(core))], YEAR_DAYS)
             turn.saves_side_rows = True
+
+    def _list_unproven_accusers(self, state: JobState, operator: str) -> tuple[str, ...]:
+        """Return all who have outvoted `operator`, up to and including this job, or () if they are enough to be
+        believed. The pool includes operators that are absent now, because colluders win when it is thin."""
+        kind = state.value.core.program.kind
+        earlier = self._accusers.get((operator, kind), ())
+        if not earlier and self.score(operator, kind) < GATE:  # it is excluded already
+            return ()
+        winners = state.current.tally.agreed if state.current.tally else ()
+        accusers = {*earlier, *map(state.operator_of, winners)}
+        pool = {entry.operator for entry in state.order} | {known for known, _ in self._known}
+        return () if is_dissent_proven(len(accusers), len(pool)) else tuple(sorted(accusers))
 
     def _should_count(self, slot: Slot, lesson: Lesson) -> bool:
         """Return whether a member's outcome affects its score. Jobs that it misses together count as one, so that a
@@ -105,6 +131,8 @@ def _list_lessons(state: JobState, should_count: Callable[[Slot, Lesson], bool])
     program = state.value.core.program
     # Do not penalize busy or slow members. Otherwise a busy network would have only idle providers left to draw.
     slots = [slot for past in state.rounds for slot in past.slots if not slot.may_have_been_busy]
+    if is_long_vote(state, state.ended_ms):  # the same holds for absent members, and providers that never go away
+        slots = [slot for slot in slots if slot.opening or not slot.may_have_been_away]
     votes = {slot.member: vote for slot in slots if slot.opening and (vote := vote_of(slot.opening))}
     expected = state.accepted
     if expected is None and program.may_split:
