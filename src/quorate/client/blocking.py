@@ -130,6 +130,7 @@ class Quorate(BlockingNamespaces[Client]):
     wait = blocking(Client.wait)
     wait_settled = blocking(Client.wait_settled)
     wait_all = blocking(Client.wait_all)
+    poll = blocking(Client.poll)
     result = blocking(Client.result)
     logs = blocking(Client.logs)
     element_logs = blocking(Client.element_logs)

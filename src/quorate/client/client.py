@@ -13,6 +13,7 @@ Modules that an ordinary job does not need are imported lazily, because every co
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import secrets
 import time
@@ -686,6 +687,14 @@ class Client(ProductNamespaces):
                 request = Await(jobs=part, wait_ms=WAIT_MS, final=True, results=False)
                 views.update({view.job: view for view in (await self._poll_jobs(request)).jobs})
         return tuple([await self._run_counter.count(views[job.hex()]) for job in ids])
+
+    async def poll(self, jobs: Sequence[str], wait_s: float) -> tuple[JobView, ...]:
+        """Return the states of up to 1,024 jobs once all are settled, or after `wait_s` seconds. For internal use."""
+        if not jobs:
+            await asyncio.sleep(wait_s)
+            return ()
+        request = Await(jobs=tuple(map(_id, jobs)), wait_ms=int(1000 * wait_s), final=True, results=False)
+        return (await self._poll_jobs(request)).jobs
 
     async def _poll_jobs(self, request: Await) -> JobList:
         """Long-poll the state of the jobs, and retry if the node restarts."""

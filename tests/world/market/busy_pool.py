@@ -3,7 +3,8 @@
     python -m tests.world.market.busy_pool colluders steady --jobs 60 --seed 2
 
 One virtual second stands for one minute, and all figures are in that scale. The jobs and their transfer timeouts are
-scaled. The timeouts for peers are not: a member may be silent for five "minutes", and has ten to reveal its vote.
+scaled, and so are the two limits of minutes in `slot_waits.py` that are meant to be short beside a job. The timeouts
+for peers are not: a member may be silent for five "minutes", and has ten to reveal its vote.
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ from unittest.mock import patch
 
 from blake3 import blake3
 from msgspec.structs import replace
+from tests.world.market.batches import feed_batch
 from tests.world.simulation import randomness, town
 from tests.world.simulation.guests import PROGRAM, Guests, output
 from tests.world.simulation.town import Cast
@@ -32,7 +34,8 @@ from quorate import Job
 from quorate.client.draft import Draft, ResourceLimits
 from quorate.crypto.wrapping import WRAP_OVERHEAD, SealKey
 from quorate.execute.engine import Execution, Task
-from quorate.jobs.requester import rounds
+from quorate.jobs.member import lease
+from quorate.jobs.requester import absences, rounds, timeouts
 from quorate.jobs.requester.state import JobState
 from quorate.model.offer import Offer
 from quorate.node import node as node_module
@@ -76,7 +79,7 @@ CONDITIONS = {
 
 
 class Sweep(NamedTuple):
-    """One requester submits `jobs` sealed jobs at once. With `transfer_minutes` it sets their transfer timeout."""
+    """One requester submits `jobs` sealed jobs, at once or as a batch. `transfer_minutes` sets their timeout."""
 
     condition: str
     jobs: int = 200
@@ -84,10 +87,12 @@ class Sweep(NamedTuple):
     replicas: int = 4
     threshold: int = 3
     transfer_minutes: int = 0
+    is_batch: bool = False
 
 
 class Figures(NamedTuple):
-    """`ideal_hours` counts only the runs that must agree. `short_minutes` is the median for another user's jobs."""
+    """`ideal_hours` counts only the runs that must agree. `short_minutes` is the median for another user's jobs.
+    `quoted_odds` are those of a wrong result that the quote gives for one draw, if three operators collude."""
 
     finished: int
     wrong: int
@@ -97,6 +102,8 @@ class Figures(NamedTuple):
     busy_share: float
     runs_paid: float
     short_minutes: float
+    draws: int = 0
+    quoted_odds: float = 0
 
 
 @dataclass
@@ -170,6 +177,10 @@ async def submit_short_jobs(world: World, sweep: Sweep) -> list[str]:
     return jobs
 
 
+async def submit_at_once(client: Any, drafts: list[Draft]) -> dict[str, int]:
+    return {job: place for place, job in enumerate(await client.submit_many(drafts))}
+
+
 def run_sweep(sweep: Sweep) -> Figures:
     record, dice, found = Record(), Random(sweep.seed), []
     inputs = [b"long %d job %d" % (dice.uniform(0.75, 1.25) * WORK_S, number) for number in range(sweep.jobs)]
@@ -180,9 +191,11 @@ def run_sweep(sweep: Sweep) -> Figures:
         honest = [name for name in world.town.providers if not is_colluder(name, sweep.condition)]
         desktops = honest if "desktops" in sweep.condition else []
         churn = [asyncio.ensure_future(come_and_go(world, name, record)) for name in desktops]
-        long, short = await asyncio.gather(
-            client.submit_many([draft(given, sweep) for given in inputs]), submit_short_jobs(world, sweep)
-        )
+        drafts = [draft(given, sweep) for given in inputs]
+        quote = await client.quote(drafts[0], 1000 * len(COLLUDERS) // len(MACHINES))
+        sending = feed_batch(client, drafts, quote) if sweep.is_batch else submit_at_once(client, drafts)
+        places, short = await asyncio.gather(sending, submit_short_jobs(world, sweep))
+        long = list(places)
         while not all(state.ended_ms for state in states_of(world, [*long, *short])):
             await asyncio.sleep(1)
         for task in churn:
@@ -192,12 +205,13 @@ def run_sweep(sweep: Sweep) -> Figures:
                 await computer.start()
         await client.wait_all(long)
         wrong = 0
-        for job, state, given in zip(long, states_of(world, long), inputs, strict=True):
+        for job, state in zip(long, states_of(world, long), strict=True):
             if state.accepted:
-                wrong += (await client.wait(job)).decrypt() != output(given)
+                wrong += (await client.wait(job)).decrypt() != output(inputs[places[job]])
         pool = Pool(sweep.condition, honest, record, began_s)
         work_s = sweep.threshold * sum(int(given.split()[1]) for given in inputs)
-        found.append(measure(pool, states_of(world, long), states_of(world, short), work_s, wrong))
+        figures = measure(pool, states_of(world, long), states_of(world, short), work_s, wrong)
+        found.append(figures._replace(draws=len(long), quoted_odds=quote.risk.worst_wrong_ppb / 10**9))
 
     def offer_of(number: int, offer: Offer) -> Offer:
         slots, speed = machine(f"p{number:02}", sweep.condition)
@@ -210,7 +224,7 @@ def run_sweep(sweep: Sweep) -> Figures:
         suspects=tuple(f"p{number:02}" for number in range(len(MACHINES))),  # wrong results are counted, not forbidden
         guests=lambda built, name, dice: Machine(name, built.weather, dice, sweep.condition, record),
     )
-    with less_cpu_time():
+    with less_cpu_time(), scaled_limits():
         play(story, seed=sweep.seed, cast=cast, longest_s=400 * HOUR_S)
     return found[0]
 
@@ -272,6 +286,15 @@ class PretendedWraps:
         return wrapped[WRAP_OVERHEAD:]
 
     publics: ClassVar[dict[int, bytes]] = {}
+
+
+@contextmanager
+def scaled_limits() -> Iterator[None]:
+    limits = ((absences, "QUICK_START_MS"), (lease, "QUICK_START_MS"), (timeouts, "TRANSFER_MS"))
+    with ExitStack() as patches:
+        for module, name in limits:
+            patches.enter_context(patch.object(module, name, getattr(module, name) * HOUR_S // 3600))
+        yield
 
 
 @contextmanager

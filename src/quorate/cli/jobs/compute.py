@@ -5,9 +5,8 @@ from __future__ import annotations
 
 import contextlib
 import sys
-import time
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Annotated
 
 import msgspec
 from cyclopts import App, Parameter
@@ -20,7 +19,9 @@ from quorate.cli.job_commands import JOB_COMMANDS
 from quorate.cli.jobs.explain_output import print_explanation
 from quorate.cli.jobs.job_ids import (
     JobArgument,
+    JobFilter,
     OfPrivacy,
+    batch_named,
     is_joint,
     is_simulated,
     job_named,
@@ -86,6 +87,10 @@ def status(
         from quorate.cli.hosts import following
 
         return following.show_status(ticket, watch=watch, is_json=output.json)
+    if not privacy and (batch := batch_named(job)):
+        from quorate.cli.jobs import batch_commands
+
+        return batch_commands.show_status(batch, watch=watch, is_json=output.json)
 
     async def work(client: Client) -> int:
         view = await job_named(client, job, privacy)
@@ -161,49 +166,55 @@ def _print_view(
 
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
-class ListOptions:
-    """The options that filter the list of jobs."""
+class ListOptions(JobFilter):
+    """The options that filter the list of jobs, and continue it."""
 
-    state: str = ""
-    """Show only jobs in these states, such as failed,timed_out. open means every job that has not ended."""
-    text: str = ""
-    """Show only jobs whose --name contains this text, or whose id begins with it."""
-    hours: float | None = None
-    """Show only jobs submitted within this many hours."""
     cursor: str = ""
     """Continue an earlier listing, from the cursor that it printed."""
 
 
 EVERY_JOB = ListOptions()
+NO_FILTER = JobFilter()
 
 
 def list_jobs(
-    *, limit: int = 100, only: ListOptions = EVERY_JOB, privacy: OfPrivacy = None, output: OutputOptions = PLAIN
+    batch: str | None = None,
+    *,
+    limit: int = 100,
+    only: ListOptions = EVERY_JOB,
+    privacy: OfPrivacy = None,
+    output: OutputOptions = PLAIN,
 ) -> int:
-    """List your jobs, newest first.
+    """List your batches and jobs, newest first.
 
     Parameters
     ----------
+    batch
+        List the runs of this batch instead. Their states are waiting, running, done and failed.
     limit
         The maximum number of jobs to show.
     """
-    if only.hours is not None and not only.hours > 0:
-        raise errors.InvalidField(
-            f"{only.hours:g} is not a positive number of hours",
-            field="hours",
-            limit="more than 0",
-            fix="pass a positive number, such as --hours 24",
-        )
-    since_ms = int(1000 * max(0, time.time() - 3600 * only.hours)) if only.hours else 0
+    from quorate.cli.jobs import batch_commands
+
+    if batch is not None:
+        if only.text or only.hours is not None or privacy:
+            message = "the runs of a batch cannot be filtered by --text, --hours or --privacy"
+            raise errors.ContradictoryOptions(message, field="batch", fix="filter them with --state")
+        return batch_commands.list_runs(batch, only.state, limit, only.cursor, is_json=output.json)
+    since_ms = only.find_since_ms()
 
     async def work(client: Client) -> int:
         page = await newest_jobs(
             client, limit, privacy, only.cursor, state=only.state, text=only.text, since_ms=since_ms
         )
         named = [(view, view.name or client.name_of(view.job)) for view in page.jobs]
+        batches = batch_commands.list_recent() if only == EVERY_JOB and not privacy else []
         if output.json:
-            render.say_json({"jobs": [asdict(view) | {"name": name} for view, name in named], "next": page.next})
+            jobs = [asdict(view) | {"name": name} for view, name in named]
+            render.say_json({"jobs": jobs, "next": page.next, "batches": batches})
             return 0
+        if batches:
+            batch_commands.print_batches(batches)
         if named:
             titles = ("job", "name", "age", "state", "elapsed", "credits")
             render.say_table(titles, [_format_row(view, name) for view, name in named])
@@ -243,35 +254,26 @@ def _format_row(view: JobView, name: str) -> tuple[object, ...]:
 
 @app.command(
     help_epilogue=epilogue(
-        "quorate cancel 3fa41b2c", *LOOKUP_ERRORS, *SYSTEM_ERRORS, done="no process of the job is running"
+        "quorate cancel 3fa41b2c\nquorate cancel 3fa41b2c 77d0e19a\nquorate cancel --text fit.py --hours 2",
+        *LOOKUP_ERRORS,
+        errors.ContradictoryOptions,
+        *SYSTEM_ERRORS,
+        done="no process of the job is running",
     )
 )
-def cancel(job: JobArgument = None, *, privacy: OfPrivacy = None, output: OutputOptions = PLAIN) -> int:
+def cancel(
+    job: JobArgument = None,
+    *more: Annotated[str, Parameter(help="The ids of further jobs or batches.")],
+    only: JobFilter = NO_FILTER,
+    privacy: OfPrivacy = None,
+    output: OutputOptions = PLAIN,
+) -> int:
     """Cancel a job, and wait until all of its processes have stopped."""
-    if ticket := find_ticket(job, privacy):
-        from quorate.cli.hosts import following
+    from quorate.cli.jobs import cancellation
 
-        return following.cancel(ticket, is_json=output.json)
-
-    async def work(client: Client) -> int:
-        view = await client.cancel((await job_named(client, job, privacy)).job)
-        if output.json:
-            render.say_json(view)
-        elif view.state == "cancelled":
-            render.say(f"cancelled {render.short(view.job)}: none of its processes is running")
-            if view.paid_micro:
-                render.say(f"it cost {in_credits(view.paid_micro)}")
-            elif view.due_micro:
-                render.say(f"it costs about {in_credits(view.due_micro)}, for what its providers have used")
-        elif view.ended:
-            render.say(f"{render.short(view.job)} had already ended: {view.line}")
-        else:
-            raise errors.WorldError(
-                "the processes of the job are still being stopped", field="job", fix="run quorate cancel again"
-            )
-        return 0
-
-    return with_sender(job, work)
+    if not more and only == NO_FILTER:
+        return cancellation.cancel_one(job, privacy, is_json=output.json)
+    return cancellation.cancel_several([] if job is None else [job, *more], only, privacy, is_json=output.json)
 
 
 @app.command(help_epilogue=epilogue("quorate explain 3fa41b2c", *LOOKUP_ERRORS, *SYSTEM_ERRORS))
@@ -297,7 +299,13 @@ def explain(job: JobArgument = None, *, privacy: OfPrivacy = None, output: Outpu
     return with_sender(job, work)
 
 
-_listing = App(name="list", help_epilogue=epilogue("quorate list --limit 20", errors.InvalidField, *SYSTEM_ERRORS))
+_LIST_PAGE = epilogue(
+    "quorate list --limit 20\nquorate list 4f1c09aa --state failed",
+    errors.InvalidField,
+    errors.UnknownJob,
+    *SYSTEM_ERRORS,
+)
+_listing = App(name="list", help_epilogue=_LIST_PAGE)
 _listing.default(list_jobs)
 app.command(_listing)
 app.command(run, help_epilogue=RUN_PAGE)

@@ -44,10 +44,11 @@ def run_each(
     folder = (where.folder or Path()) / ELEMENTS_FOLDER
     began = time.monotonic()
     with run_summary.holding_notes():
-        drafts = _draft(find_files(result_options.each, folder), words, options, folder, here)
+        drafts = draft_each(find_files(result_options.each, folder), words, options, folder, here)
     with open_results(drafts, where.folder) as results:
         show = partial(_show_log, output)
-        runs = FileRuns(drafts, results, show, is_forced=result_options.force)
+        missing = results.list_missing(is_forced=result_options.force)
+        runs = FileRuns(drafts, results, missing, show, is_forced=result_options.force)
         again = "the same command" + (" without --force" if result_options.force else "")
         if here:
             foreground.on_interruption(f"interrupted; {again} continues")
@@ -59,7 +60,15 @@ def run_each(
     return _report(drafts, results, runs, int(1000 * (time.monotonic() - began)), where, output)
 
 
-def _draft(files: list[EachFile], words: Sequence[str], options: JobOptions, folder: Path, here: bool) -> FileDrafts:
+def draft_each(
+    files: list[EachFile],
+    words: Sequence[str],
+    options: JobOptions,
+    folder: Path,
+    here: bool,
+    has_consent: bool = False,
+) -> FileDrafts:
+    """Draft the runs whose results go to `folder`. With `has_consent`, send the files that a script needs unasked."""
     request = request_of(options, words)
     program = request.program
     is_script = not request.container and is_step(program, request.arguments)
@@ -78,6 +87,8 @@ def _draft(files: list[EachFile], words: Sequence[str], options: JobOptions, fol
         request = dataclasses.replace(request, files=list_module_inputs(request.arguments))
     if is_script:  # default to native, as a local run does, so that all files get the same runtime
         request = dataclasses.replace(request, runtime=request.runtime or NATIVE)
+        if has_consent and request.needed == "ask":
+            request = dataclasses.replace(request, needed="send")
     named = [placed(one)[1] for one in (*request.files, *request.folders, *options.data)]
     inputs = [program, *named, *(file.name for file in files)]
     if inside := find_overlap(inputs, [folder]):

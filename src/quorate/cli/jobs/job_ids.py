@@ -6,7 +6,9 @@ Also replaces the ids of members in the output with their names and operators.
 from __future__ import annotations
 
 import re
+import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated, Any
 
 from cyclopts import Parameter
@@ -19,6 +21,7 @@ from quorate.errors import InvalidField, OtherVersion, UnknownJob
 from quorate.privacy.tiers import tier_in_view
 
 if TYPE_CHECKING:
+    from quorate.client.batches.records import Batch
     from quorate.client.client import Client
     from quorate.model.responses.views import JobList, JobView
     from quorate.privacy.tier import Tier
@@ -31,6 +34,39 @@ PRIVACY_HELP = (
 OfPrivacy = Annotated[str | None, Parameter(help=PRIVACY_HELP)]
 SEARCHED = 1000
 """How many of the newest jobs are searched when filtering by privacy tier or by requester."""
+
+
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class JobFilter:
+    """The options with which `list` and `cancel` choose jobs."""
+
+    state: str = ""
+    """Only jobs in these states, such as failed,timed_out. open means every job that has not ended."""
+    text: str = ""
+    """Only jobs whose --name contains this text, or whose id begins with it."""
+    hours: float | None = None
+    """Only jobs submitted within this many hours."""
+
+    def find_since_ms(self) -> int:
+        """Return the earliest time of submission that `hours` allows, or 0. Raise InvalidField if it is not valid."""
+        if self.hours is not None and not self.hours > 0:
+            raise InvalidField(
+                f"{self.hours:g} is not a positive number of hours",
+                field="hours",
+                limit="more than 0",
+                fix="pass a positive number, such as --hours 24",
+            )
+        return int(1000 * max(0, time.time() - 3600 * self.hours)) if self.hours else 0
+
+
+def batch_named(job: str | None) -> Batch | None:
+    """Return the user's batch with this id, or None if the id names a job."""
+    if not job:
+        return None
+    from quorate.client.batches.records import find_batch  # slow import
+
+    return find_batch(job)
 
 
 async def newest_jobs(client: Client, limit: int, privacy: str | None, cursor: str = "", **wanted: Any) -> JobList:

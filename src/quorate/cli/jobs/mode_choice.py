@@ -12,6 +12,7 @@ from typing import Any
 from quorate.cli import products
 from quorate.cli.hooks import JobRunner
 from quorate.cli.jobs.job_draft import find_program, is_proved, tier_asked
+from quorate.cli.options.batch_options import BatchOptions
 from quorate.cli.options.bundle_options import RunResultOptions
 from quorate.cli.options.job_options import JobOptions
 from quorate.cli.options.modes import Mode
@@ -28,6 +29,7 @@ from quorate.cli.terminal import render
 from quorate.client.drafting.input_sources import is_contract
 from quorate.client.drafting.proof_choice import unprovable
 from quorate.client.drafting.request_to_job import is_function
+from quorate.errors import ContradictoryOptions
 from quorate.files.project_files import SAVED_COMMAND_FILE
 from quorate.home.config import home_folder, load_config
 from quorate.home.paths import has_no_user, home_path
@@ -80,6 +82,16 @@ def choose_job_mode(words: Sequence[str], options: JobOptions, further: Mode, ty
     else:
         mode = Mode.CONTRACT if _calls_bytecode(words, options) else Mode.JOB
     return _check(mode | further, typed, runner)
+
+
+def require_batch_mode(command: Mode, options: JobOptions, batch: BatchOptions, **others: object) -> None:
+    """Raise a UserError for an option that a batch does not honour. It honours none of the command's `others`."""
+    if not batch.each:
+        name = "force" if batch.force else "out"
+        raise ContradictoryOptions(f"--{name} needs --each", field=name, fix=f"add --each PATTERN, or omit --{name}")
+    for name in (name for name, value in others.items() if value):
+        raise ContradictoryOptions(f"--{name} cannot be used with a batch (--each)", field=name, fix=f"omit --{name}")
+    _check(Mode.EACH | command, list_typed(options))
 
 
 def forced_here(options: JobOptions) -> JobOptions:

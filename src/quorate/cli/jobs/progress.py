@@ -171,7 +171,7 @@ class LiveDisplay:
 
     def __exit__(self, *error: object) -> None:
         self._progress.stop()
-        if self._lasting and self._view is not None and error is None:
+        if self._lasting and self._view is not None and error[0] is None:
             self._progress.console.print(f"state: {self._view.line}  elapsed: {render.elapsed(self._view.elapsed_ms)}")
 
     def show(self, view: JobView) -> None:

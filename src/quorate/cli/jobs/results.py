@@ -10,7 +10,7 @@ from cyclopts import Parameter
 
 from quorate import errors
 from quorate.cli.hosts.tickets import find_ticket
-from quorate.cli.jobs.job_ids import JobArgument, OfPrivacy, job_named, with_sender
+from quorate.cli.jobs.job_ids import JobArgument, OfPrivacy, batch_named, job_named, with_sender
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import JOB_END_ERRORS, LOOKUP_ERRORS, SYSTEM_ERRORS, epilogue
 from quorate.cli.options.job_options import ResultOptions
@@ -105,6 +105,15 @@ def result(
             )
             raise errors.ContradictoryOptions(message, field="job", fix="omit that option")
         return following.save_result(ticket, result_options.out, is_json=output.json)
+    if batch := batch_named(job):
+        from quorate.cli.jobs import batch_commands
+
+        if sealed or decrypt or privacy or result_options != LATER_AS_USUAL:
+            message = (
+                "a batch saves its results where quorate submit was told to, and takes no other option than --json"
+            )
+            raise errors.ContradictoryOptions(message, field="job", fix="omit that option")
+        return batch_commands.show_result(batch, is_json=output.json)
     if sealed and (decrypt or result_options != LATER_AS_USUAL):
         message = "--sealed cannot be used with --out, --exit-code, --skip-missing or --decrypt"
         raise errors.ContradictoryOptions(message, field="sealed", fix="omit --sealed")

@@ -15,6 +15,7 @@ from quorate.cli.jobs.quote import print_quote_of
 from quorate.cli.jobs.result_output import Destination, destination
 from quorate.cli.jobs.run_summary import holding_notes
 from quorate.cli.jobs.submission import reporting_cost, run_as_job, submitted, with_chosen_sender
+from quorate.cli.options.batch_options import BATCHES, BatchOptions
 from quorate.cli.options.bundle_options import RunResultOptions
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import (
@@ -58,6 +59,7 @@ Key = Annotated[str, Parameter(group=CLOCKS, help=KEY_HELP)]
 
 NO_OPTIONS = JobOptions()
 AS_USUAL = RunResultOptions()
+NO_BATCH = BatchOptions()
 REFUSALS = (
     *FILES,
     *REQUEST_ERRORS,
@@ -101,7 +103,8 @@ RUN_PAGE = epilogue(
     done="the program succeeded; its output is on standard output",
 )
 SUBMIT_PAGE = epilogue(
-    "quorate submit sales.py --file sales.csv\nquorate status --watch\nquorate result",
+    "quorate submit sales.py --file sales.csv\nquorate status --watch\nquorate result\n"
+    "quorate submit --each 'sets/*.csv' --hours 2 fit.py",
     *REFUSALS,
     errors.IdempotencyConflict,
     errors.MatchTimeout,
@@ -230,13 +233,19 @@ def draft_in_mode(mode: Mode, options: JobOptions, words: Sequence[str], output:
 def submit(
     *words: ProgramWords,
     options: JobOptions = NO_OPTIONS,
+    batch_options: BatchOptions = NO_BATCH,
     here: Annotated[bool, Parameter(group=WHAT, help=SUBMIT_HERE_HELP)] = False,
     key: Key = "",
     output: OutputOptions = PLAIN,
 ) -> int:
     """Start a job like `run`, but do not wait for it. Its id is the last word printed."""
-    from quorate.cli.jobs.mode_choice import choose_job_mode, forced_here
+    from quorate.cli.jobs.mode_choice import choose_job_mode, forced_here, require_batch_mode
 
+    if batch_options != NO_BATCH:
+        from quorate.cli.jobs.batch_submission import submit_batch
+
+        require_batch_mode(Mode.SUBMIT, options, batch_options, here=here, key=key)
+        return submit_batch(words, options, batch_options, output)
     # A job on the user's own node is stored, unlike a local run, so --key is allowed with --here.
     typed = list_typed(options, key="" if here else key)
     mode, runner = choose_job_mode(words, options, Mode.SUBMIT | Mode.HERE if here else Mode.SUBMIT, typed)
@@ -277,6 +286,7 @@ def _job_as_data(job: str, draft: Draft) -> dict[str, Any]:
 def quote(
     *words: ProgramWords,
     options: JobOptions = NO_OPTIONS,
+    each: Annotated[str, Parameter(group=BATCHES)] = "",
     colluders: str = "20%",
     details: bool = False,
     output: OutputOptions = PLAIN,
@@ -285,13 +295,20 @@ def quote(
 
     Parameters
     ----------
+    each
+        Quote the batch that submit --each would start for this pattern. Put it before PROGRAM.
     colluders
         The share of providers that you assume to collude against you, such as 20% or 0.2.
     details
         Also show the escrow, the providers, other choices, and what you still trust. --json always includes these.
     """
-    from quorate.cli.jobs.mode_choice import choose_job_mode
+    from quorate.cli.jobs.mode_choice import choose_job_mode, require_batch_mode
 
+    if each:
+        from quorate.cli.jobs.batch_submission import quote_batch
+
+        require_batch_mode(Mode.QUOTE, options, BatchOptions(each=each), details=details)
+        return quote_batch(words, options, each, per_mille(colluders), output)
     mode, runner = choose_job_mode(words, options, Mode.QUOTE, list_typed(options))
     if runner:
         return runner.quote(options, words, colluders, details, output)

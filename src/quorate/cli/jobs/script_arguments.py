@@ -74,13 +74,11 @@ def split_arguments(given: list[str]) -> list[str]:
     at = find_job_command(given)
     if at is None:
         return given
-    from quorate.cli.options.option_checks import BEFORE_PROGRAM  # slow import
-
     subcommand = given[at]
     known = _options_of(subcommand)
     if not re.search("--privacy[= ]shares", " ".join(given)):
         known = {name: takes_value for name, takes_value in known.items() if name not in _ONLY_ON_SHARES}
-    known_later = {name: takes_value for name, takes_value in known.items() if name not in BEFORE_PROGRAM}
+    known_later = {name: takes_value for name, takes_value in known.items() if not _is_late(name, subcommand)}
     if not (command := _command(given, at + 1, known, known_later)):
         return given
     program = " ".join(command.program[-2:]) if command.program[-2:-1] == ["-m"] else command.program[-1]
@@ -195,9 +193,10 @@ def _refuse_shared_options(command: Command, subcommand: str) -> None:
 
 def _is_late(word: str, subcommand: str) -> bool:
     """Return whether the argument is an option that Quorate accepts only before the program."""
-    from quorate.cli.options.option_checks import BEFORE_PROGRAM
+    from quorate.cli.options.batch_options import BATCH_OPTIONS
+    from quorate.cli.options.option_checks import BEFORE_PROGRAM  # slow import
 
-    return subcommand == "run" and word.replace("_", "-").partition("=")[0] in BEFORE_PROGRAM
+    return word.replace("_", "-").partition("=")[0] in BATCH_OPTIONS.get(subcommand, BEFORE_PROGRAM)
 
 
 def _refuse_late_options(command: Command, subcommand: str) -> None:

@@ -56,6 +56,11 @@ def find_files(pattern: str, results: Path) -> list[EachFile]:
     if len(names) > FILES_MAX:
         fix = "run it several times, with narrower patterns"
         raise TooLarge(f"too many files match {pattern}", field="each", limit=f"{FILES_MAX:,} files", fix=fix)
+    return describe_files(names)
+
+
+def describe_files(names: Sequence[str]) -> list[EachFile]:
+    """Describe the files with these sorted, relative paths. Raises InvalidField or OSError."""
     folders = [Path(name).stem for name in names]
     if len({folder.casefold() for folder in folders}) < len(folders) or {".", ".."} & set(folders):
         above = os.path.commonpath([os.path.dirname(os.path.abspath(name)) for name in names])
@@ -105,6 +110,7 @@ class FileDrafts:
             file.path for file in template.local_files
         }
         self._arrays: dict[int, Draft] = {}
+        self._script_digest = self._hash_script()
         # Budget and timeouts do not change a result, so raising them must not repeat the finished runs.
         timeouts = msgspec.structs.replace(template.timeouts, match_ms=1, transfer_ms=1, verify_ms=1)
         plain = replace(template, budget_micro=0, timeouts=timeouts, expires_in_ms=0, local_files=())  # type: ignore[arg-type]
@@ -116,6 +122,12 @@ class FileDrafts:
             self._require_room(file)
         self.names = [self._name_run(file) for file in files]
         """A digest for each file, which changes with its content, the program and the options."""
+
+    def _hash_script(self) -> bytes:
+        """Return the digest of the script's file, or b"" if the program is not a script that is read again."""
+        is_script = self.template.origin is not None and bool(self.template.origin.script)
+        program = os.fspath(self._request.program)
+        return _hash_file(program) if is_script and os.path.isfile(program) else b""
 
     def _is_large(self, file: EachFile) -> bool:
         return len(self.template.input) + file.local.size_bytes + HEADER_BYTES > INPUT_BYTES_MAX
@@ -198,6 +210,9 @@ class FileDrafts:
             note=lambda line: None,
         )
         draft = self._draft_script(request)
+        if self._hash_script() != self._script_digest:  # the result would be recorded as one of the old script
+            message = f"{self._request.program} has changed since the command began"
+            raise UnreadableFile(message, field="each", fix="undo the change, or run the command again")
         # The user has agreed to the files of the template only, and only those were checked and are in `names`.
         others = {one.path for one in _list_own_files(draft) ^ _list_own_files(self.template)} - {path}
         if others:

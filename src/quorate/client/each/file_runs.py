@@ -64,12 +64,17 @@ class _Runs(NamedTuple):
 
 
 class FileRuns(PartWindow[StartedFiles, _Runs]):
-    """Runs the files whose results are missing. `show` gets what the programs have logged, and notes about them."""
+    """Runs the files at the indexes `missing`. `show` gets what the programs have logged, and notes about them."""
 
     def __init__(
-        self, drafts: FileDrafts, results: FileResults, show: Callable[[str], None], *, is_forced: bool
+        self,
+        drafts: FileDrafts,
+        results: FileResults,
+        missing: Sequence[int],
+        show: Callable[[str], None],
+        *,
+        is_forced: bool = False,
     ) -> None:
-        missing = results.list_missing(is_forced=is_forced)
         progress = MapProgress(drafts.template.name, len(missing), has_parts=True, unit="files")
         super().__init__((Part([place]) for place in missing), progress)
         self.count = len(missing)
@@ -85,6 +90,8 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
         self._array_files = 0
         """How many runs like the last ones fit into an array. It is 0 until a run has succeeded."""
         self._dearest_micro = 0
+        self._budget_micro: int | None = None
+        self._announce: Callable[[Fitted], None] = lambda fitted: None
         self._alone: set[int] = set()
         self._noted: set[str] = set()
         self._waits_for_payment = True
@@ -119,10 +126,7 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
         # Commands in other directories may run the same program meanwhile, and note their jobs in this journal.
         path = keyring_of(home_folder()).folder / "maps" / f"{self._drafts.identity.hex()}.each"
         self._journal = MapJournal(path, is_shared=True)
-        providers = []
-        with contextlib.suppress(errors.UserError):  # a token may lack the scope
-            providers = self._find_ready_providers(compute)
-        self._allows_arrays &= min((one.protocol for one in providers), default=0) >= OWN_FILES_PROTOCOL
+        self._observe_providers(compute)
         with self._journal.writing(), contextlib.ExitStack() as stack:
             stack.callback(self._progress.clear)
             self._resume(compute)
@@ -132,6 +136,12 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
                     pass
             self._results.endings |= {place: Ending(None, error) for place, error in self.lost.items()}
             self._forget([place for place, end in self._results.endings.items() if self._may_end_otherwise(end)])
+
+    def _observe_providers(self, compute: Quorate) -> None:
+        providers = []
+        with contextlib.suppress(errors.UserError):  # a token may lack the scope
+            providers = self._find_ready_providers(compute)
+        self._allows_arrays &= min((one.protocol for one in providers), default=0) >= OWN_FILES_PROTOCOL
 
     def _may_end_otherwise(self, ending: Ending) -> bool:
         """Return whether a failed run may end differently in a new job. Other failures are shown again for free."""
@@ -186,13 +196,18 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
             limits.append(ARRAY_OUTPUT_BYTES_MAX // self._drafts.template.limits.output_bytes)
         self._array_files = max(1, min(limits))
 
-    def _fit(self, compute: Quorate, places: Sequence[int]) -> Fitted:
-        """Return the job for these files. It shares the remaining budget with the jobs that start at the same time."""
+    def _prepare(self, places: Sequence[int]) -> Draft:
+        """Return the draft for these files, and size the window for jobs like it."""
         draft = self._drafts.draft(places)
         replicas = draft.proof.replicas
         self._size_window(replicas)
         if self._array_files == 1 or not self._allows_arrays:  # each job keeps only one slot busy
             self._running_max = min(RUNNING_MAX, max(self._running_max, sum(self._slots) // replicas))
+        return draft
+
+    def _fit(self, compute: Quorate, places: Sequence[int]) -> Fitted:
+        """Return the job for these files. It shares the remaining budget with the jobs that start at the same time."""
+        draft = self._prepare(places)
         if self._budget_micro is not None:
             jobs = max(1, min(-(-len(self._waiting) // len(places)), self._running_max - len(self.running)))
             left_micro = self._budget_micro - self._sum_bound_micro()
@@ -230,14 +245,18 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
         self._announce = lambda fitted: None
         # The journal comes first, so that no job exists which the next command could not find.
         key = f"each-{secrets.token_hex(16)}"
-        names = (self._drafts.names[place] for place in places)
-        self._journal.add(*(JournalEntry(name, key, 0, element=element) for element, name in enumerate(names)))
+        self._record_key(places, key)
         # The program is already chosen. Drop the alternatives, or each use of the key would hash them again.
         job = compute.submit(draft if draft.lanes else replace(draft, choices=()), key)
         for _ in places[1:]:
             self._waiting.popleft()
         part = self._waiting[0]._replace(places=places)
         return StartedFiles(part, replace(draft, input=b""), job, elements=range(len(places)))
+
+    def _record_key(self, places: Sequence[int], key: str) -> None:
+        """Record the idempotency key under which the job for these files is about to be submitted."""
+        names = (self._drafts.names[place] for place in places)
+        self._journal.add(*(JournalEntry(name, key, 0, element=element) for element, name in enumerate(names)))
 
     def _read(self, compute: Quorate, started: StartedFiles, result: Result) -> _Runs:
         runs = _Runs(result, result.elements(), compute.element_logs(started.job))
@@ -297,7 +316,7 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
             self.ended_calls += 1
             return []
         if isinstance(error, errors.UnsentFiles | errors.BadScript):  # other providers would fail too
-            started = replace(started, part=started.part._replace(is_second_try=True), resumed=None)
+            started = replace(started, part=started.part._replace(retries=1), resumed=None)
         return super()._failed(started, error)
 
     def _add_price(self, started: StartedFiles, price_micro: int) -> None:

@@ -7,6 +7,7 @@ local network share their cores, so they may need fewer chunks. A journal on dis
 
 from __future__ import annotations
 
+import atexit
 import contextlib
 import os
 import secrets
@@ -112,6 +113,16 @@ class MapParts(PartWindow[StartedCalls, CallRuns]):
                 is_journaled = is_journaled or not fits_one_job(sources, self._calls.inputs)
             with self._journaled() if is_journaled else contextlib.nullcontext():
                 self._start_some(compute)
+        if self._waiting:
+            atexit.register(self._warn_of_unstarted_calls)
+
+    def _warn_of_unstarted_calls(self) -> None:
+        if count := sum(len(part.places) for part in self._waiting):
+            print(
+                f"quorate: {self._calls.name}: the program ends, so {count:,} of the map's {len(self._places):,} calls "
+                "were never started; run the same map again, and wait for its results",
+                file=sys.stderr,
+            )
 
     def _observe_providers(self, compute: Quorate) -> None:
         ready = self._find_ready_providers(compute)
@@ -143,6 +154,8 @@ class MapParts(PartWindow[StartedCalls, CallRuns]):
                         message, field="timeout", limit=f"{timeout_s} s", fix="wait again, or increase the timeout"
                     )
             self._start_some(compute)
+        if self.is_over:
+            atexit.unregister(self._warn_of_unstarted_calls)
 
     def finish(self) -> None:
         """Delete the journal, so that the same map runs afresh. Keep it if some parts were lost and others ended."""

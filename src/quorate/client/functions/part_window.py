@@ -1,6 +1,7 @@
-"""Runs a long list of runs as jobs, a few at a time, and retries a job once if it gives no result.
+"""Runs a long list of runs as jobs, a few at a time, and retries a job that gives no result.
 
-A *part* is the set of runs in one job. `map` and `--each` differ in how they draft a part and use its result.
+A *part* is the set of runs in one job. `map` and `--each` differ in how they draft a part and use its result. A command
+that waits for its runs retries a job once. A batch, which nobody watches, follows the rules of its `Pacer` instead.
 """
 
 from __future__ import annotations
@@ -17,9 +18,11 @@ from quorate.client.blocking import Quorate
 from quorate.client.draft import Draft
 from quorate.client.functions.map_journal import JournalEntry
 from quorate.client.functions.map_progress import MapProgress
+from quorate.client.functions.pacer import Pacer
 from quorate.client.local.missing_file_reruns import PRICE_WAIT_S
 from quorate.client.results.result import Result
 from quorate.model.responses.monitoring_views import ProviderView
+from quorate.model.responses.views import JobView
 
 CHUNKS_MIN = 2
 PARTS_PER_COHORT, RUNNING_MAX = 2, 32
@@ -32,7 +35,7 @@ LASTING_REFUSALS = (errors.ResultGone, errors.MissingKey, errors.WrongKey, error
 class Part(NamedTuple):
     places: Sequence[int]
     chunks_min: int = CHUNKS_MIN
-    is_second_try: bool = False
+    retries: int = 0
 
 
 @dataclass(frozen=True, eq=False)
@@ -52,7 +55,10 @@ _Runs = TypeVar("_Runs")
 class PartWindow(ABC, Generic[_Started, _Runs]):
     """The waiting and the running parts. `lost` has the error of each run whose job gave no result."""
 
-    def __init__(self, parts: Iterable[Part], progress: MapProgress) -> None:
+    def __init__(self, parts: Iterable[Part], progress: MapProgress, pacer: Pacer | None = None) -> None:
+        self.pacer = pacer
+        self.held_by: errors.QuorateError | None = None
+        """The error that keeps the next part from starting for now, if there is one."""
         self.jobs: list[str] = []
         self.lost: dict[int, errors.QuorateError] = {}
         self.running: list[_Started] = []
@@ -92,6 +98,23 @@ class PartWindow(ABC, Generic[_Started, _Runs]):
         cohorts = max(1, len(self._slots) // max(1, replicas))
         self._running_max = min(RUNNING_MAX, PARTS_PER_COHORT * cohorts)
 
+    def advance_batch(self, compute: Quorate) -> list[JobView]:
+        """Wait briefly, collect the parts that have ended, and start as many as the pool has room for.
+
+        Return the states of the jobs that were running before, and still are.
+        """
+        assert self.pacer is not None
+        views = {view.job: view for view in compute.poll([one.job for one in self.running], self.pacer.poll_s)}
+        for started in list(self.running):
+            view = views[started.job]
+            # Waiting for a job also sends its keys, if an earlier process was killed before it could.
+            if (view.settled or view.needs_wraps) and self._collect(compute, started, 0):
+                del views[started.job]
+        unfinished = list(views.values())
+        self._running_max = len(self.running) + self.pacer.count_room(compute.providers().providers, unfinished)
+        self._start_some(compute)
+        return unfinished
+
     def _sum_bound_micro(self) -> int:
         """Return the amount paid so far plus the most that the running parts can still cost."""
         return sum(filter(None, self._paid_micro)) + sum(one.draft.budget_micro for one in self.running)
@@ -102,13 +125,16 @@ class PartWindow(ABC, Generic[_Started, _Runs]):
     def _start_some(self, compute: Quorate) -> None:
         if self._stopped_by:
             self._drop_waiting(self._stopped_by)
+        self.held_by = None
         try:
             while self._waiting and len(self.running) < self._running_max and (started := self._start(compute)):
                 self.running.append(started)
                 self.jobs.append(started.job)
                 self._waiting.popleft()
         except (errors.UserError, errors.JobError) as error:
-            if self.running:  # retry when a running job ends and frees credits and quota
+            # Retry when a running job ends and frees credits and quota. A batch also waits for providers.
+            if self.running or (self.pacer and isinstance(error, errors.CohortTooLarge | errors.MatchTimeout)):
+                self.held_by = error
                 return
             if not self.ended_calls:
                 raise
@@ -120,37 +146,51 @@ class PartWindow(ABC, Generic[_Started, _Runs]):
             with contextlib.suppress(errors.QuorateError):
                 shares = (len(one.part.places) * (compute.live(one.job).progress or 0) for one in self.running)
                 self._progress.show(self.ended_calls + int(sum(shares)))
-        for started in self.running:
-            try:
-                result = compute.wait(started.job, LOOK_S / len(self.running), final=self._waits_for_payment)
-                runs = self._read(compute, started, result)
-            except errors.WorldError as error:
-                if error.field == "timeout":
-                    continue
-                raise
-            except errors.QuorateError as error:
-                _raise_if_transient(compute, started.job, error)
-                again = self._failed(started, error)
+        return any(self._collect(compute, started, LOOK_S / len(self.running)) for started in self.running)
+
+    def _collect(self, compute: Quorate, started: _Started, wait_s: float) -> bool:
+        """Deliver a part's runs or handle its failure, if its job ends within `wait_s`. Return whether it has."""
+        try:
+            result = compute.wait(started.job, wait_s, final=self._waits_for_payment)
+            runs = self._read(compute, started, result)
+        except errors.WorldError as error:
+            if error.field == "timeout":
+                return False
+            raise
+        except errors.QuorateError as error:
+            _raise_if_transient(compute, started.job, error)
+            if self.pacer and self.pacer.may_draw_again(compute.status(started.job), started.part.retries):
+                again = self._redraw(started)
             else:
-                self._progress.clear()
-                again = self._accept(compute, started, runs)
-            if self._waiting or again or self.running[1:] or self._waits_for_payment:
-                self._add_price(started, _price(compute, started))
-            self._waiting.extendleft(again)
-            self.running.remove(started)
-            return True
-        return False
+                again = self._failed(started, error)
+        else:
+            self._progress.clear()
+            again = self._accept(compute, started, runs)
+        if self._waiting or again or self.running[1:] or self._waits_for_payment:
+            self._add_price(started, _price(compute, started))
+        self._waiting.extendleft(again)
+        self.running.remove(started)
+        return True
+
+    def _redraw(self, started: _Started) -> list[Part]:
+        """Return the parts that repeat one whose job has lost its providers."""
+        return [started.part._replace(retries=started.part.retries + 1)]
 
     def _failed(self, started: _Started, error: errors.QuorateError) -> list[Part]:
         """Return the failed part for a retry with another cohort, or record it as lost if a retry is pointless."""
         part = started.part
-        if not isinstance(error, errors.JobCancelled | errors.RunTimeout):
+        is_cancelled = isinstance(error, errors.JobCancelled)
+        if not (self.pacer or is_cancelled or isinstance(error, errors.RunTimeout)):
             if started.resumed:
                 return [part]
-            if self.has_parts and not part.is_second_try:
-                return [part._replace(is_second_try=True)]
+            if self.has_parts and not part.retries:
+                return self._redraw(started)
         self.lost.update(dict.fromkeys(part.places, error))
-        if isinstance(error, errors.JobCancelled) or len(set(self.lost.values())) >= LOST_MAX:
+        if self.pacer:
+            # A few failures do not stop a batch, but a program whose votes keep splitting must not use up the budget.
+            if len(self.lost) >= LOST_MAX + self.ended_calls and not is_cancelled:
+                self._drop_waiting(error)
+        elif is_cancelled or len(set(self.lost.values())) >= LOST_MAX:
             self._drop_waiting(error)
         return []
 

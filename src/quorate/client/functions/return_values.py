@@ -8,6 +8,7 @@ from collections.abc import Callable
 from functools import cache
 from typing import Any, NamedTuple
 
+from quorate.client.formatting.run_endings import SIGNALS
 from quorate.client.results.array_elements import Element
 from quorate.client.user_text.terminal_escapes import CONTROLS
 from quorate.errors import JobFailed
@@ -77,9 +78,11 @@ def end_of_call(
             logged = logged.removesuffix(error.trace)
         else:
             ended = f"ended without a value ({_sanitize(element.status).replace('_', ' ')})"
-            what, fix = (_NATIVE_LIMITS if is_native else _LIMITS).get(
-                element.status, (ended, advice_for(log, is_native=is_native))
-            )
+            advice = advice_for(log, is_native=is_native)
+            if is_native and (signal := SIGNALS.get(element.exit_code - 128)):
+                ended = f"ended with exit code {element.exit_code}, which stands for the signal {signal[0]}"
+                advice = advice or signal[1]
+            what, fix = (_NATIVE_LIMITS if is_native else _LIMITS).get(element.status, (ended, advice))
             error = FunctionFailed(what, field=name, fix=fix)
     except ImportError as cause:
         fix = f"run pip install {cause.name}, or return lists and dicts"

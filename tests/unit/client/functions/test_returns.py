@@ -24,3 +24,8 @@ def test_no_name_of_an_error_runs_code_or_ends_the_caller_in_silence() -> None:
 @pytest.mark.parametrize("files", [{}, {RETURNED: b"\x80\x04."}, {RAISED: pack(range(10**12))}, {RAISED: pack([])}])
 def test_a_result_of_another_form_is_an_error(files) -> None:
     assert isinstance(end_of_call("top", Element(0, "success", 0, b"", files), b"").error, FunctionFailed)
+
+
+def test_a_call_that_crashed_names_its_signal():
+    end = end_of_call("fit", Element(0, "nonzero_exit", 139, b""), b"", is_native=True)
+    assert end.error.message == "ended with exit code 139, which stands for the signal SIGSEGV"

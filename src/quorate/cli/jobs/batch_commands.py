@@ -1,0 +1,232 @@
+"""`status`, `result`, `cancel` and `list` for a batch. All but `cancel` start its feeder again if that has died."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import sys
+import time
+from collections.abc import Sequence
+from datetime import datetime
+from typing import Any, get_args
+
+import msgspec
+
+from quorate import errors
+from quorate.api.error_codes import exit_code
+from quorate.cli.jobs import batch_process
+from quorate.cli.terminal import foreground, render
+from quorate.client.batches.records import UNDER_WAY, Batch, BatchProgress, BatchRun, RunState, find_batch, list_batches
+from quorate.client.blocking import Quorate, connect
+from quorate.client.keys.keyring import keyring_of
+from quorate.client.wall_clock import now_ms
+from quorate.files.file_formatting import some
+from quorate.home.config import home_folder
+from quorate.market.amount_formatting import in_credits
+from quorate.model.units import DAY_MS
+
+WATCH_S = 0.5
+LOG_LINE_S = 10
+"""Away from a terminal, `status --watch` prints at most one line in this time."""
+OVER_LISTED_MAX = 5
+"""Beside the batches that are under way, `list` shows this many that are over."""
+
+
+def _read_progress(batch: Batch) -> BatchProgress:
+    if batch_process.resume(batch):
+        render.note_field("resumed", f"batch {batch.id}, whose background process had ended")
+    return batch.read_progress()
+
+
+def describe_progress(progress: BatchProgress) -> str:
+    """Return a line such as `612 done, 2 failed, 52 running, 1,334 waiting; ends at about 21:40`."""
+    counts = {"failed": progress.failed, "running": progress.running, "waiting": progress.waiting}
+    if progress.is_over:
+        counts = {"failed": progress.failed, "not done": progress.running + progress.waiting}
+    line = ", ".join([f"{progress.done:,} done", *(f"{count:,} {name}" for name, count in counts.items() if count)])
+    if progress.state in ("stopped", "cancelled"):
+        return f"{line}; {progress.state}"
+    if progress.waits_for:
+        return f"{line}; waiting for {render.printable(progress.waits_for)}"
+    if progress.ends_ms is None:
+        return line
+    form = "%H:%M" if progress.ends_ms < now_ms() + DAY_MS // 2 else "%H:%M on %d %B"
+    return f"{line}; ends at about {datetime.fromtimestamp(progress.ends_ms / 1000).astimezone():{form}}"
+
+
+def _find_error(batch: Batch, progress: BatchProgress) -> errors.QuorateError | None:
+    """Return the reason why a batch that is over lacks results, or None if it has all."""
+    if progress.state == "cancelled":
+        fix = "submit it again to run what is missing"
+        return errors.JobCancelled("the batch was cancelled", field="job", fix=fix)
+    if progress.error:
+        return progress.error.rebuild()
+    failed = batch.list_runs(("failed",))
+    error = failed[0].read_error() if failed else None
+    if error:
+        error.message = f"for {failed[0].file}, {error.message}"
+        if len(failed) > 1:
+            error.message = f"{some([run.file for run in failed])} have failed; {error.message}"
+            error.extend_fix(f"quorate list {batch.id} --state failed shows each")
+    return error
+
+
+def _finish(batch: Batch, progress: BatchProgress, *, is_json: bool) -> int:
+    """Return the exit code for a batch that is over, or raise its error."""
+    error = _find_error(batch, progress)
+    if error and not is_json:
+        raise error
+    return exit_code(error) if error else 0
+
+
+def show_status(batch: Batch, *, watch: bool, is_json: bool) -> int:
+    """Print the batch's state. With `watch`, follow it to its end, and report that in the exit code."""
+    if watch:
+        return _finish(batch, _watch(batch, is_json=is_json), is_json=is_json)
+    progress = _read_progress(batch)
+    if is_json:
+        render.say_json(progress)
+        return 0
+    render.say(f"batch: {batch.id}")
+    render.say(f"name: {render.printable(progress.name)}")
+    render.say(f"runs: {describe_progress(progress)}")
+    if progress.error:
+        render.say(f"error: {render.printable(str(progress.error.rebuild()))}")
+    render.say(f"paid: {in_credits(progress.paid_micro)}, of at most {in_credits(progress.most_micro, rough=True)}")
+    render.say(f"results: {render.printable(progress.directory)}")
+    return 0
+
+
+def _watch(batch: Batch, *, is_json: bool) -> BatchProgress:
+    foreground.on_interruption(f"interrupted; the batch goes on, and quorate cancel {batch.id} stops it")
+    is_moving = not is_json and render.wants_motion(sys.stdout)
+    shown = ""
+    shown_s = -float("inf")
+    while True:
+        progress = _read_progress(batch)
+        line = describe_progress(progress)
+        if is_moving:
+            print(f"\r\x1b[?7l{line}\x1b[K\x1b[?7h", end="\n" if progress.is_over else "", flush=True)
+        elif progress.is_over or (line != shown and time.monotonic() >= shown_s + LOG_LINE_S):
+            if is_json:
+                render.say_json_line(progress)
+            else:
+                render.say(line)
+            shown = line
+            shown_s = time.monotonic()
+        if progress.is_over:
+            return progress
+        time.sleep(WATCH_S)
+
+
+def show_result(batch: Batch, *, is_json: bool) -> int:
+    """Say where the feeder has saved the results, and report failed runs as `run --each` does."""
+    progress = _read_progress(batch)
+    if not progress.is_over:
+        message = f"the batch has not ended: {describe_progress(progress)}"
+        fix = f"wait for it with quorate status {batch.id} --watch; finished runs are already in {progress.directory}"
+        raise errors.NotFinished(message, field="job", fix=fix)
+    if is_json:
+        payments = batch.read_payments()
+        runs = [_describe_run(run, payments.get(run.job)) for run in batch.list_runs()]
+        render.say_json(msgspec.structs.asdict(progress) | {"elements": runs})
+    else:
+        for note in progress.notes:
+            render.note(render.printable(note))
+        files = f"{progress.done:,} of {render.plural(progress.runs, 'file')}"
+        render.note_field("done", f"{files}; {in_credits(progress.paid_micro, rough=True)}")
+        render.say(render.printable(progress.directory))
+    return _finish(batch, progress, is_json=is_json)
+
+
+def _describe_run(run: BatchRun, paid_micro: int | None) -> dict[str, Any]:
+    error = run.read_error()
+    facts = {"file": run.file, "state": run.state, "job": run.job or None, "redraws": run.redraws}
+    return facts | {"job_paid_micro": paid_micro, "error": str(error) if error else None}
+
+
+def list_runs(name: str, states: str, limit: int, cursor: str, *, is_json: bool) -> int:
+    """Print the batch's runs. `states` is a list with commas, and `cursor` is the index at which to begin."""
+    if not (batch := find_batch(name)):
+        raise errors.UnknownJob(f"you have no batch {name[:40]!r}", field="batch", fix="see quorate list")
+    wanted: list[Any] = states.split(",") if states else []
+    if not set(wanted) <= set(get_args(RunState)):
+        known = ", ".join(get_args(RunState))
+        message = f"the runs of a batch have no state {states[:40]!r}"
+        raise errors.InvalidField(message, field="state", limit=known, fix="pass one of these")
+    if limit < 1 or not re.fullmatch("[0-9]{0,9}", cursor):
+        fix = "pass a --limit of at least 1, and a --cursor that this command has printed"
+        raise errors.InvalidField("that is no page of the batch's runs", field="cursor" if cursor else "limit", fix=fix)
+    _read_progress(batch)
+    runs = batch.list_runs(wanted, min(limit, sys.maxsize - 1) + 1, int(cursor or 0))
+    following = str(runs.pop().place) if len(runs) > limit else ""
+    payments = batch.read_payments()
+    if is_json:
+        render.say_json({"runs": [_describe_run(run, payments.get(run.job)) for run in runs], "next": following})
+        return 0
+    if runs:
+        render.say_table(("file", "state", "job"), [_format_run(run) for run in runs])
+    else:
+        render.note("no run of this batch matches these filters")
+    if following:
+        render.note_field("more", f"repeat the command with --cursor {following}")
+    return 0
+
+
+def _format_run(run: BatchRun) -> tuple[str, ...]:
+    error = run.read_error()
+    state = f"failed ({render.printable(error.message)})" if error else run.state
+    return render.printable(run.file), state, render.short(run.job) if run.job else "-"
+
+
+def list_recent() -> list[BatchProgress]:
+    """Return the batches that are under way, and the latest ones that are over."""
+    found = []
+    over = 0
+    for batch in list_batches():
+        is_over = batch.read_activity().state not in UNDER_WAY
+        over += is_over
+        if over <= OVER_LISTED_MAX or not is_over:
+            found.append(_read_progress(batch))
+    return found
+
+
+def print_batches(batches: Sequence[BatchProgress]) -> None:
+    rows = [
+        (
+            progress.batch,
+            render.printable(progress.name),
+            render.age(now_ms() - progress.submitted_ms),
+            describe_progress(progress),
+            in_credits(progress.paid_micro, unit=False),
+        )
+        for progress in batches
+    ]
+    render.say_table(("batch", "name", "age", "runs", "credits"), rows)
+
+
+def cancel_batch(batch: Batch) -> BatchProgress:
+    """Stop the feeder and cancel the batch's jobs. The results that are saved stay."""
+    if batch.read_activity().state in ("ended", "cancelled"):
+        return batch.read_progress()
+    with batch_process.stop_feeder(batch), connect() as compute:
+        if batch.read_activity().state != "ended":
+            _cancel_jobs(batch, compute)
+            batch.update_activity(state="cancelled", waits_for="", error=None)
+    return batch.read_progress()
+
+
+def _cancel_jobs(batch: Batch, compute: Quorate) -> None:
+    keyring = keyring_of(home_folder())
+    places: dict[str, list[int]] = {}
+    for run in batch.list_runs(("waiting", "running")):
+        if run.key and (job := keyring.job_under(run.key)):
+            places.setdefault(job.hex(), []).append(run.place)
+    jobs = []
+    for name in places:
+        with contextlib.suppress(errors.UnknownJob):  # the feeder ended before the node had the job
+            jobs.append(compute.cancel(name).job)
+    for view in compute.wait_all(jobs):
+        batch.record_payment(view.job, view.paid_micro)
+        if not view.has_result:  # a job with a result is kept, so that a later command fetches it for free
+            batch.record_key(places[view.job], "", 0)

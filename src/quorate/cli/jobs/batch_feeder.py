@@ -1,0 +1,97 @@
+"""Feeds a batch to the network until it is over: `python -m quorate.cli.jobs.batch_feeder DIRECTORY LOCK`.
+
+The process waits out everything that may pass, such as a node that is down or a full disk. Any other error stops the
+batch, and is stored for `quorate status`. A small parent process starts the work again if it is killed.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import sys
+import time
+import traceback
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from quorate import errors
+from quorate.cli.jobs import batch_process
+from quorate.client.batches.records import Batch, BatchOrder, StoredError
+
+if TYPE_CHECKING:
+    from quorate.client.each.file_drafts import FileDrafts
+
+RETRY_S = 2
+PASSING_ERRORS = (errors.WorldError, errors.UnknownJob, errors.TooFast)
+"""A node that was restored from a backup no longer knows some jobs, and their runs are submitted again."""
+SUBMIT_AGAIN = "undo the change, and submit the batch again; it runs only what is missing"
+
+
+def _redraft(batch: Batch, order: BatchOrder) -> FileDrafts:
+    """Return the drafts that were submitted. Raise a UserError if the program or a file has changed since."""
+    from quorate.cli.jobs.each_run import draft_each
+    from quorate.cli.options.job_options import JobOptions
+    from quorate.client.each.file_drafts import describe_files
+
+    runs = batch.list_runs()
+    try:
+        os.chdir(order.directory)
+        files = describe_files([run.file for run in runs])
+    except OSError as error:
+        raise errors.UnreadableFile(f"{error.filename}: {error.strerror}", field="each", fix=SUBMIT_AGAIN) from None
+    options = msgspec.convert(order.options, JobOptions, dec_hook=lambda _, value: Path(value))
+    # The user has agreed to the files that are sent, and the digests below show that they are still the same.
+    drafts = draft_each(files, order.words, options, Path(order.results), here=False, has_consent=True)
+    if changed := [run.file for run, digest in zip(runs, drafts.names, strict=True) if run.digest != digest]:
+        what = changed[0] if len(changed) < len(runs) else "the program, or a file or package that all runs share,"
+        raise errors.UnreadableFile(f"{what} has changed since the batch began", field="each", fix=SUBMIT_AGAIN)
+    return drafts
+
+
+def _feed(batch: Batch) -> None:
+    from quorate.client.batches.batch_runs import BatchRuns
+    from quorate.client.blocking import connect
+    from quorate.client.each.file_results import open_results
+
+    drafts = None
+    while batch_process.is_wanted(batch):
+        try:
+            order = batch.read_order()
+            drafts = drafts or _redraft(batch, order)
+            with open_results(drafts, Path(order.out) if order.out else None) as results, connect() as compute:
+                BatchRuns(drafts, results, batch).feed(compute, partial(batch_process.is_wanted, batch))
+            return
+        except PASSING_ERRORS as error:
+            with contextlib.suppress(errors.WorldError):  # the disk may be full
+                batch.update_activity(state="running", waits_for=f"this problem to pass: {error}")
+            time.sleep(RETRY_S)
+
+
+def _work(batch: Batch) -> None:
+    try:
+        _feed(batch)
+    except errors.QuorateError as error:
+        batch.update_activity(state="stopped", waits_for="", error=StoredError.of(error))
+    except Exception:  # otherwise every `quorate status` would start a feeder that fails in the same way
+        traceback.print_exc()
+        fix = f"submit the batch again, and report the end of {batch.folder / batch_process.LOG_FILE}"
+        internal = errors.QuorateError("the background process had an internal error", fix=fix)
+        batch.update_activity(state="stopped", waits_for="", error=StoredError.of(internal))
+
+
+def main(folder: Path, lock: int) -> None:
+    os.set_inheritable(lock, False)
+    while worker := os.fork():
+        status = os.waitpid(worker, 0)[1]
+        if not os.WIFSIGNALED(status) or os.WTERMSIG(status) == signal.SIGTERM:  # SIGTERM asks for a stop
+            return
+        time.sleep(RETRY_S)
+    _work(Batch(folder))
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]), int(sys.argv[2]))

@@ -1,0 +1,203 @@
+"""`quorate submit --each` and `quorate quote --each`: quotes a batch, stores it, and starts its feeder."""
+
+from __future__ import annotations
+
+import dataclasses
+import os
+import subprocess
+import time
+from collections.abc import Sequence
+from pathlib import Path
+
+import msgspec
+
+from quorate import errors
+from quorate.api.error_codes import error_named
+from quorate.cli.jobs import batch_process, run_summary
+from quorate.cli.jobs.each_run import draft_each
+from quorate.cli.jobs.result_output import destination
+from quorate.cli.options.batch_options import BatchOptions
+from quorate.cli.options.global_options import OutputOptions
+from quorate.cli.options.job_options import JobOptions
+from quorate.cli.options.option_checks import list_typed
+from quorate.cli.terminal import foreground, render
+from quorate.client.batches.batch_runs import compute_most_micro
+from quorate.client.batches.records import ID_CHARACTERS, Batch, BatchOrder, BatchRun, open_batch
+from quorate.client.blocking import connect
+from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, Fitted
+from quorate.client.each.file_drafts import FileDrafts, find_files
+from quorate.client.each.file_results import open_results
+from quorate.client.formatting.units import odds
+from quorate.client.functions.pacer import REDRAWS_MAX
+from quorate.crypto.digests import digest
+from quorate.market.amount_formatting import in_credits
+from quorate.model.responses.views import Risk
+from quorate.model.runs.step_array import ELEMENTS_FOLDER
+from quorate.model.units import MicroCredits
+from quorate.verify.collusion_odds import repeat_ppb
+
+COLLUDERS_PER_MILLE = 200
+ODDS_UNKNOWN = "your node is too old to include absent providers and fresh draws in these odds"
+
+
+def submit_batch(words: Sequence[str], options: JobOptions, wanted: BatchOptions, output: OutputOptions) -> int:
+    """Start the batch, or continue the one that the same command has started before."""
+    out = destination(wanted.out).folder
+    results = (out or Path()) / ELEMENTS_FOLDER
+    with run_summary.holding_notes():
+        drafts = draft_each(find_files(wanted.each, results), words, options, results, here=False)
+        fitted = _fit_largest(drafts, COLLUDERS_PER_MILLE)
+    name = digest("draft", drafts.identity, os.fsencode(os.path.realpath(results)), os.fsencode(wanted.each))
+    batch = open_batch(name.hex()[:ID_CHARACTERS])
+    # The feeder of a batch that is over is about to exit, and a command that is storing the batch is about to finish.
+    with batch_process.try_lock(batch, lambda: not batch.exists() or batch.read_progress().is_over) as lock:
+        if lock is None:
+            return _report_running(batch, drafts, options, wanted, output)
+        with open_results(drafts, out) as saved:
+            missing = saved.list_missing(is_forced=wanted.force)
+        runs = _plan_runs(batch, drafts, set(missing), is_forced=wanted.force)
+        paid_micro = sum(batch.read_payments().values()) if batch.exists() else 0
+        most_micro = options.budget or paid_micro + len(missing) * compute_most_micro(fitted.quote)
+        risk = fitted.quote.risk
+        order = BatchOrder(
+            name=drafts.template.name,
+            directory=os.getcwd(),
+            words=tuple(words),
+            options=list_typed(options),
+            pattern=wanted.each,
+            out=str(out) if out else None,
+            results=os.path.abspath(results),
+            proof=fitted.draft.proof,
+            operators=tuple(sorted({offer.operator for offer in fitted.quote.offers})),
+            operators_min=max(risk.thin_operators, fitted.quote.replicas) if risk else 0,
+            has_budget=options.budget is not None,
+            most_micro=most_micro,
+        )
+        if not output.json:
+            usual = dataclasses.replace(fitted.draft, hold="usual", budget_micro=MicroCredits(BUDGET_DEFAULT_MICRO))
+            run_summary.announce(usual, fitted.quote)
+            if risk and (line := _describe_odds(risk)):
+                render.note_field("odds", line)
+        batch.begin(order, runs)
+        (batch.folder / batch_process.CANCEL_FILE).unlink(missing_ok=True)
+        foreground.on_interruption(f"interrupted; batch {batch.id} goes on, and quorate cancel {batch.id} stops it")
+        feeder = batch_process.start_feeder(batch, lock)
+    _await_start(batch, feeder)
+    count = render.plural(len(missing), "run") + (f" of {len(runs):,}" if len(missing) < len(runs) else "")
+    line = f"batch {batch.id}: {count}, at most {in_credits(most_micro, rough=True)}; you can close this terminal"
+    return _report(batch, "started", line, output)
+
+
+def _fit_largest(drafts: FileDrafts, colluders_per_mille: int) -> Fitted:
+    """Return the job of the largest file, fitted to the network. Raise a UserError if it cannot run now."""
+    place = max(range(len(drafts.files)), key=lambda place: drafts.files[place].local.size_bytes)
+    with connect() as compute:
+        compute.providers()  # the feeder needs this right, which a token may lack
+        draft = compute.fit(drafts.draft([place])).draft
+        quote = compute.quote(draft, colluders_per_mille)
+    if quote.error:
+        raise error_named(quote.error, quote.detail)
+    return Fitted(draft, quote)
+
+
+def _plan_runs(batch: Batch, drafts: FileDrafts, missing: set[int], *, is_forced: bool) -> list[BatchRun]:
+    """Return the runs of the batch. Those that it had before keep their jobs, whose results need not be paid again.
+
+    Failed runs are repeated if the batch was over, and not if this command only replaces a feeder that was killed.
+    """
+    earlier = {run.digest: run for run in batch.list_runs()} if batch.exists() else {}
+    repeats_failures = bool(earlier) and batch.read_progress().is_over
+    runs = []
+    for place, (file, name) in enumerate(zip(drafts.files, drafts.names, strict=True)):
+        fresh = BatchRun(place, file.name, name)
+        run = earlier.get(name, fresh)._replace(place=place, file=file.name)
+        if place not in missing and run.state not in ("waiting", "running"):
+            run = run._replace(state="done", error=None)
+        elif place not in missing and not run.key:
+            run = run._replace(state="done")
+        elif (run.state == "failed" and repeats_failures) or (is_forced and run.state in ("done", "failed")):
+            run = fresh
+        elif run.state == "done":  # its saved files were changed or removed, so they are fetched again
+            run = run._replace(state="waiting")
+        runs.append(run)
+    return runs
+
+
+def _await_start(batch: Batch, feeder: subprocess.Popen[bytes]) -> None:
+    """Wait until the feeder has read the files, so that this command can report what keeps it from starting."""
+    while batch.read_activity().state == "starting" and feeder.poll() is None:
+        time.sleep(batch_process.POLL_S)
+    activity = batch.read_activity()
+    if activity.error:
+        raise activity.error.rebuild()
+    if activity.state == "starting" and batch_process.is_wanted(batch):
+        fix = f"see {batch.folder / batch_process.LOG_FILE}, and submit the batch again"
+        raise errors.WorldError("the background process of the batch has ended", field="each", fix=fix)
+
+
+def _report_running(
+    batch: Batch, drafts: FileDrafts, options: JobOptions, wanted: BatchOptions, output: OutputOptions
+) -> int:
+    """Report a batch that another command has started. Raise WorldError if this command asks for something else."""
+    if not batch.exists() or batch.read_progress().is_over:
+        raise errors.WorldError("another command is changing this batch", field="each", fix="see quorate list")
+    typed = msgspec.json.decode(msgspec.json.encode(list_typed(options)))
+    has_same_files = [run.digest for run in batch.list_runs()] == drafts.names
+    if wanted.force or typed != batch.read_order().options or not has_same_files:
+        message = f"batch {batch.id} is already running this program, with other files or options"
+        fix = f"wait until it ends, or run quorate cancel {batch.id}; then submit it again"
+        raise errors.WorldError(message, field="each", fix=fix)
+    return _report(batch, "running", f"batch {batch.id} was started before; nothing was added", output)
+
+
+def _report(batch: Batch, label: str, line: str, output: OutputOptions) -> int:
+    if output.json:
+        render.say_json(batch.read_progress())
+        return 0
+    render.note_field(label, line)
+    render.note_field("next", f"quorate status {batch.id} --watch")
+    render.say(batch.id)
+    return 0
+
+
+def _compute_worst_ppb(risk: Risk) -> int | None:
+    """Return the odds of a wrong result for a run that gets all of its draws from the thinnest pool that is used."""
+    return None if risk.thin_wrong_ppb is None else repeat_ppb(risk.thin_wrong_ppb, 1 + REDRAWS_MAX)
+
+
+def _describe_odds(risk: Risk) -> str:
+    """Return the odds of a wrong result for one run, or "" if the assumed colluders are too few to get one."""
+    worst_ppb = _compute_worst_ppb(risk)
+    if not (risk.wrong_ppb or worst_ppb):
+        return ""
+    usual = (
+        f"if {risk.colluders} of the {risk.operators} operators collude, a result is wrong in {odds(risk.wrong_ppb)}"
+    )
+    if worst_ppb is None:
+        return f"{usual}; {ODDS_UNKNOWN}"
+    return (
+        f"{usual}; with only {risk.thin_operators} operators online and {1 + REDRAWS_MAX} draws for a run, in at most "
+        f"{worst_ppb / 10**7:.3g} %"
+    )
+
+
+def quote_batch(words: Sequence[str], options: JobOptions, pattern: str, share: int, output: OutputOptions) -> int:
+    """Print the price and the odds of a batch. `share` is the share of colluders, in thousandths."""
+    results = Path(ELEMENTS_FOLDER)
+    with run_summary.holding_notes():
+        drafts = draft_each(find_files(pattern, results), words, options, results, here=False)
+        quote = _fit_largest(drafts, share).quote
+    count = len(drafts.files)
+    most_micro = options.budget or count * compute_most_micro(quote)
+    if output.json:
+        worst_ppb = _compute_worst_ppb(quote.risk) if quote.risk else None
+        totals = {"runs": count, "most_micro": most_micro, "worst_wrong_ppb": worst_ppb}
+        render.say_json(msgspec.structs.asdict(quote) | {"batch": totals})
+        return 0
+    render.say_field("batch", f"{render.plural(count, 'run')}, at most {in_credits(most_micro, rough=True)} together")
+    render.say_field("each", run_summary.price_line(quote))
+    render.say_field("who sees", " ".join(sentence.removesuffix(".") + "." for sentence in quote.who_sees))
+    if risk := quote.risk:
+        too_few = f"{risk.colluders} of the {risk.operators} operators cannot get a wrong result accepted"
+        render.say_field("odds", _describe_odds(risk) or too_few)
+    return 0

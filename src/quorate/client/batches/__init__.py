@@ -1,0 +1,1 @@
+"""Batches: many runs that a background process submits and collects while no command waits (docs/adr/batches.md)."""

@@ -1,0 +1,166 @@
+"""Runs the files of a stored batch as jobs, and records each step so that another process can continue."""
+
+from __future__ import annotations
+
+from collections import defaultdict, deque
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from itertools import islice
+
+from quorate import errors
+from quorate.client.batches.records import Batch, BatchRun, RunState, StoredError
+from quorate.client.blocking import Quorate
+from quorate.client.draft import Draft
+from quorate.client.drafting.defaults import Fitted
+from quorate.client.each.file_drafts import FileDrafts
+from quorate.client.each.file_results import Ending, FileResults
+from quorate.client.each.file_runs import FileRuns, StartedFiles
+from quorate.client.functions.pacer import Pacer
+from quorate.client.functions.part_window import Part
+from quorate.client.keys.keyring import keyring_of
+from quorate.home.config import home_folder
+from quorate.model.responses.views import Quote
+from quorate.model.units import MicroCredits
+
+NOTES_MAX = 20
+FEW_CREDITS = "credits: your balance covers only one job at a time"
+
+
+def compute_most_micro(quote: Quote) -> int:
+    """Return the most that one job with this quote can cost."""
+    return quote.most_micro + quote.attempts_micro + quote.bond_fees_micro
+
+
+class BatchRuns(FileRuns):
+    """The unfinished runs of a batch. After an error, make a new one: it continues from what is stored."""
+
+    def __init__(self, drafts: FileDrafts, results: FileResults, batch: Batch) -> None:
+        super().__init__(drafts, results, (), lambda text: None)
+        self._batch = batch
+        self._order = order = batch.read_order()
+        self._pacer = Pacer(order.operators, order.operators_min, order.proof.replicas, drafts.template.limits.run_ms)
+        self.pacer = self._pacer
+        self._budget_micro = order.most_micro if order.has_budget else None
+        payments = batch.read_payments().values()
+        self._spent_micro = sum(payments)
+        self._dearest_micro = max(payments, default=0)
+        self._next_micro = 0
+        """The most that the job which was quoted last can cost."""
+        self._is_short_of_credits = False
+        self._begun: set[str] = set()
+        self._noted.update(batch.read_activity().notes)
+        self.ended_calls = batch.read_progress().done
+
+    def feed(self, compute: Quorate, is_wanted: Callable[[], bool]) -> None:
+        """Submit and collect jobs until all runs have ended, the batch has to stop, or `is_wanted` returns False."""
+        self._observe_providers(compute)
+        self._restore(compute)
+        self._batch.update_activity(state="running", waits_for="")
+        while not self.is_over:
+            if not is_wanted():
+                return
+            begun = {view.job for view in self.advance_batch(compute) if view.state == "running"}
+            fresh = (started for started in self.running if started.job in begun and started.job not in self._begun)
+            self._batch.record_states((place, "running", one.job, None) for one in fresh for place in one.part.places)
+            self._begun = begun
+            self.jobs.clear()
+            notes = tuple(sorted(self._noted)[:NOTES_MAX])
+            self._batch.update_activity(waits_for=self._describe_wait(), notes=notes)
+        if self._stopped_by and self._batch.read_progress().waiting:
+            self._batch.update_activity(state="stopped", waits_for="", error=StoredError.of(self._stopped_by))
+        else:
+            self._batch.update_activity(state="ended", waits_for="")
+
+    def _describe_wait(self) -> str:
+        if not self._waiting:
+            return ""
+        if self._pacer.shortage:
+            return f"providers: {self._pacer.shortage}"
+        if self.held_by:
+            return f"the next job to become possible: {self.held_by.message}"
+        return FEW_CREDITS if self._is_short_of_credits else ""
+
+    def _restore(self, compute: Quorate) -> None:
+        """Continue with each job that the node knows, even one that has ended: it may have been paid for."""
+        by_key: dict[str, list[BatchRun]] = defaultdict(list)
+        for run in self._batch.list_runs(("waiting", "running")):
+            by_key[run.key].append(run)
+        unsent = by_key.pop("", [])
+        keyring = keyring_of(home_folder())
+        for key, runs in by_key.items():
+            job = keyring.job_under(key)
+            try:
+                view = compute.status(job.hex()) if job else None
+            except errors.UnknownJob:
+                view = None
+            if view is None:
+                unsent += runs
+                continue
+            held_micro = MicroCredits(view.paid_micro if view.settled else view.price_max_micro)
+            draft = replace(self._drafts.template, budget_micro=held_micro, elements=view.elements)
+            part = Part([run.place for run in runs], retries=runs[0].redraws)
+            self.running.append(StartedFiles(part, draft, view.job, elements=[run.element for run in runs]))
+        unsent.sort(key=lambda run: -self._drafts.files[run.place].local.size_bytes)
+        self._waiting = deque(Part([run.place], retries=run.redraws) for run in unsent)
+        self._alone.update(run.place for run in unsent if run.redraws)
+
+    def _prepare(self, places: Sequence[int]) -> Draft:
+        """Return the draft with the quoted vote, so that a pool that has shrunk does not get a weaker one."""
+        draft = self._drafts.draft(places)
+        return replace(draft, proof=self._order.proof, left_open=draft.left_open - {"proof"}, is_placed=True)
+
+    def _fit(self, compute: Quorate, places: Sequence[int]) -> Fitted:
+        fitted = super()._fit(compute, places)
+        self._pacer.observe_quote(fitted.quote)
+        self._is_short_of_credits = fitted.draft.hold == "shrunk"
+        self._next_micro = compute_most_micro(fitted.quote)
+        if self._sum_bound_micro() + self._next_micro > self._order.most_micro:
+            message = "the next job could take the batch above its highest price"
+            raise errors.UnaffordableJob(message, field="budget", fix="submit it again with a higher --budget")
+        return fitted
+
+    def _sum_bound_micro(self) -> int:
+        return self._spent_micro + sum(one.draft.budget_micro for one in self.running)
+
+    def _record_key(self, places: Sequence[int], key: str) -> None:
+        self._batch.record_key(places, key, self._waiting[0].retries)
+
+    def _start(self, compute: Quorate) -> StartedFiles | None:
+        started = super()._start(compute)
+        if started is None:
+            return None
+        self._batch.record_states((place, "waiting", started.job, None) for place in started.part.places)
+        return replace(started, draft=replace(started.draft, budget_micro=MicroCredits(self._next_micro)))
+
+    def _collect(self, compute: Quorate, started: StartedFiles, wait_s: float) -> bool:
+        lost_before = len(self.lost)
+        if not super()._collect(compute, started, wait_s):
+            return False
+        # The price is recorded by now. Until the runs are too, a new process would only fetch their results again.
+        lost = islice(reversed(self.lost.items()), len(self.lost) - lost_before)
+        endings = self._results.endings | {place: Ending(None, error) for place, error in lost}
+        self._batch.record_states((place, _find_state(end), started.job, end.error) for place, end in endings.items())
+        unsaved = (file for file in self._results.saved if file.how in ("withheld", "beside"))
+        for file in islice(unsaved, max(0, NOTES_MAX - len(self._noted))):
+            self._noted.add(f"the result {file.path} of job {started.job[:12]} could not be saved at its own path")
+        self._results.endings.clear()
+        self._results.saved.clear()
+        return True
+
+    def _redraw(self, started: StartedFiles) -> list[Part]:
+        self._alone.update(started.part.places)
+        return [Part([place], retries=started.part.retries + 1) for place in started.part.places]
+
+    def _add_price(self, started: StartedFiles, price_micro: int) -> None:
+        if self._batch.record_payment(started.job, price_micro):
+            self._spent_micro += price_micro
+        self._dearest_micro = max(self._dearest_micro, price_micro)
+
+    def _drop_waiting(self, error: errors.QuorateError) -> None:
+        """Start no more jobs. The runs stay stored as waiting, for the next command that submits this batch."""
+        self._waiting.clear()
+        self._stopped_by = error
+
+
+def _find_state(ending: Ending) -> RunState:
+    return "failed" if ending.error else "done"

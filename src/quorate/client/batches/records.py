@@ -1,0 +1,283 @@
+"""Stores a batch on the user's machine: its command, the state of each run, and what each of its jobs has cost.
+
+A batch is a directory beside the user's keys, with one SQLite database. The *feeder*, the process that submits the
+jobs, writes the idempotency key of each job there before it sends the job. So whichever process continues the batch
+finds every job, and none is paid for twice.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import sqlite3
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any, Literal, NamedTuple
+
+import msgspec
+
+from quorate import errors
+from quorate.api.error_codes import error_named, problem_of
+from quorate.client.keys.keyring import keyring_of
+from quorate.client.wall_clock import now_ms
+from quorate.files.private import make_private_folder
+from quorate.home.config import home_folder
+from quorate.model.demands import Proof
+
+ID_CHARACTERS = 8
+DATABASE = "batch.sqlite"
+BUSY_S = 60
+ESTIMATE_RUNS_MIN = 5
+"""The end of a batch is estimated only after this many runs have ended."""
+SCHEMA = """
+CREATE TABLE IF NOT EXISTS facts (name TEXT PRIMARY KEY, json BLOB NOT NULL);
+CREATE TABLE IF NOT EXISTS payments (job TEXT PRIMARY KEY, paid_micro INTEGER NOT NULL);
+CREATE TABLE IF NOT EXISTS runs (
+    place INTEGER PRIMARY KEY, file TEXT NOT NULL, digest TEXT NOT NULL, state TEXT NOT NULL, key TEXT NOT NULL,
+    element INTEGER NOT NULL, redraws INTEGER NOT NULL, job TEXT NOT NULL, error BLOB
+);
+"""
+
+RunState = Literal["waiting", "running", "done", "failed"]
+BatchState = Literal["starting", "running", "ended", "stopped", "cancelled"]
+UNDER_WAY = ("starting", "running")
+
+
+class BatchOrder(msgspec.Struct, frozen=True, kw_only=True):
+    """The command of a batch, and the terms on which it was quoted.
+
+    `words` are the program and its arguments, and `options` the job's options that were typed in `directory`. `results`
+    is where the runs' files are saved. All jobs together cost at most `most_micro`.
+    """
+
+    name: str
+    directory: str
+    words: tuple[str, ...]
+    options: dict[str, Any]
+    pattern: str
+    out: str | None
+    results: str
+    proof: Proof
+    operators: tuple[str, ...]
+    operators_min: int
+    has_budget: bool
+    most_micro: int
+
+
+class StoredError(msgspec.Struct, frozen=True):
+    """An error that a later command reports. `kind` is the name of its class."""
+
+    kind: str
+    message: str
+    field: str
+    limit: str
+    fix: str
+
+    @classmethod
+    def of(cls, error: errors.QuorateError) -> StoredError:
+        return cls(problem_of(error).title, error.message, error.field, error.limit, error.advice.for_command_line())
+
+    def rebuild(self) -> errors.QuorateError:
+        return error_named(self.kind, self.message, field=self.field, limit=self.limit, fix=self.fix)
+
+
+class BatchRun(NamedTuple):
+    """The run of one file. `digest` covers the file, the program and the options.
+
+    `key` is the idempotency key of its latest job, in which it is the run number `element`. An empty key means that it
+    needs a new job. `redraws` counts the earlier jobs that lost their providers.
+    """
+
+    place: int
+    file: str
+    digest: str
+    state: RunState = "waiting"
+    key: str = ""
+    element: int = 0
+    redraws: int = 0
+    job: str = ""
+    error: bytes | None = None
+
+    def read_error(self) -> errors.QuorateError | None:
+        return msgspec.json.decode(self.error, type=StoredError).rebuild() if self.error else None
+
+
+class Activity(msgspec.Struct, frozen=True):
+    """What the feeder is doing. `waits_for` says why it starts no job now, and `error` why it has stopped for good.
+    `notes` are remarks about the results. `done_before` runs were done at `submitted_ms`."""
+
+    state: BatchState
+    submitted_ms: int
+    done_before: int
+    waits_for: str = ""
+    error: StoredError | None = None
+    notes: tuple[str, ...] = ()
+
+
+class BatchProgress(msgspec.Struct, frozen=True, kw_only=True):
+    """The state of a batch, as commands and the dashboard show it. `ends_ms` is an estimate, or None."""
+
+    batch: str
+    name: str
+    state: BatchState
+    runs: int
+    done: int
+    failed: int
+    running: int
+    waiting: int
+    paid_micro: int
+    most_micro: int
+    submitted_ms: int
+    ends_ms: int | None
+    directory: str
+    waits_for: str
+    error: StoredError | None
+    notes: tuple[str, ...]
+
+    @property
+    def is_over(self) -> bool:
+        return self.state not in UNDER_WAY
+
+
+class Batch:
+    """One stored batch. Each method opens the database for one transaction, and raises WorldError if it cannot."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self.id = folder.name
+
+    @contextlib.contextmanager
+    def _open(self) -> Iterator[sqlite3.Connection]:
+        try:
+            with contextlib.closing(sqlite3.connect(self.folder / DATABASE, timeout=BUSY_S)) as database, database:
+                yield database
+        except sqlite3.DatabaseError as error:
+            if getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_FULL:
+                raise errors.DiskFull(
+                    f"the disk of {self.folder} is full", field="disk", fix="free some space"
+                ) from None
+            raise errors.WorldError(f"the batch in {self.folder} cannot be used: {error}", field="disk") from None
+
+    def exists(self) -> bool:
+        """Return whether the batch was stored completely."""
+        if not (self.folder / DATABASE).exists():
+            return False
+        with self._open() as database:
+            has_table = database.execute("SELECT 1 FROM sqlite_master WHERE name = 'facts'").fetchone()
+            return bool(has_table and database.execute("SELECT 1 FROM facts").fetchone())
+
+    def begin(self, order: BatchOrder, runs: Sequence[BatchRun]) -> None:
+        """Store the order and its runs in place of any earlier ones. Earlier payments still count."""
+        activity = Activity("starting", now_ms(), sum(run.state in ("done", "failed") for run in runs))
+        with self._open() as database:
+            database.executescript(SCHEMA)
+            database.execute("DELETE FROM runs")
+            database.executemany("INSERT INTO runs VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)", runs)
+            facts = [("order", msgspec.json.encode(order)), ("activity", msgspec.json.encode(activity))]
+            database.executemany("REPLACE INTO facts VALUES (?, ?)", facts)
+
+    def _read_fact(self, name: str) -> bytes:
+        with self._open() as database:
+            return bytes(database.execute("SELECT json FROM facts WHERE name = ?", (name,)).fetchone()[0])
+
+    def read_order(self) -> BatchOrder:
+        return msgspec.json.decode(self._read_fact("order"), type=BatchOrder)
+
+    def read_activity(self) -> Activity:
+        return msgspec.json.decode(self._read_fact("activity"), type=Activity)
+
+    def update_activity(self, **changes: Any) -> None:
+        """Change these fields of the `Activity`. Only the process that holds the batch's lock may call this."""
+        before = self.read_activity()
+        if (after := msgspec.structs.replace(before, **changes)) != before:
+            with self._open() as database:
+                database.execute("REPLACE INTO facts VALUES ('activity', ?)", (msgspec.json.encode(after),))
+
+    def list_runs(self, states: Sequence[RunState] = (), limit: int = -1, start: int = 0) -> list[BatchRun]:
+        """Return up to `limit` runs from the index `start` on, in the order of their files. `states` filters them."""
+        condition = f"AND state IN ({', '.join('?' * len(states))})" if states else ""
+        query = f"SELECT * FROM runs WHERE place >= ? {condition} ORDER BY place LIMIT ?"
+        with self._open() as database:
+            return [BatchRun(*row) for row in database.execute(query, (start, *states, limit))]
+
+    def record_key(self, places: Sequence[int], key: str, redraws: int) -> None:
+        """Record that the runs at `places` are about to be submitted as one job. An empty key forgets their job."""
+        query = "UPDATE runs SET state = 'waiting', job = '', key = ?, element = ?, redraws = ? WHERE place = ?"
+        with self._open() as database:
+            database.executemany(query, ((key, element, redraws, place) for element, place in enumerate(places)))
+
+    def record_states(self, changes: Iterable[tuple[int, RunState, str, errors.QuorateError | None]]) -> None:
+        """Record the state, the job and the error of each run, which is named by its index."""
+        rows = [
+            (state, job, msgspec.json.encode(StoredError.of(error)) if error else None, place)
+            for place, state, job, error in changes
+        ]
+        if rows:
+            with self._open() as database:
+                database.executemany("UPDATE runs SET state = ?, job = ?, error = ? WHERE place = ?", rows)
+
+    def record_payment(self, job: str, paid_micro: int) -> bool:
+        """Record the price of a job, and return whether it was not known before."""
+        with self._open() as database:
+            return bool(database.execute("INSERT OR IGNORE INTO payments VALUES (?, ?)", (job, paid_micro)).rowcount)
+
+    def read_payments(self) -> Mapping[str, int]:
+        """Return the price of each job that has ended, in micro-credits."""
+        with self._open() as database:
+            return dict(database.execute("SELECT job, paid_micro FROM payments"))
+
+    def read_progress(self) -> BatchProgress:
+        order = self.read_order()
+        activity = self.read_activity()
+        with self._open() as database:
+            counts = dict(database.execute("SELECT state, COUNT(*) FROM runs GROUP BY state"))
+            (paid_micro,) = database.execute("SELECT COALESCE(SUM(paid_micro), 0) FROM payments").fetchone()
+        done, failed, running, waiting = (counts.get(state, 0) for state in ("done", "failed", "running", "waiting"))
+        ended = done + failed - activity.done_before
+        ends_ms = None
+        if activity.state == "running" and ended >= ESTIMATE_RUNS_MIN:
+            ends_ms = now_ms() + (now_ms() - activity.submitted_ms) * (running + waiting) // ended
+        return BatchProgress(
+            batch=self.id,
+            name=order.name,
+            state=activity.state,
+            runs=done + failed + running + waiting,
+            done=done,
+            failed=failed,
+            running=running,
+            waiting=waiting,
+            paid_micro=paid_micro,
+            most_micro=order.most_micro,
+            submitted_ms=activity.submitted_ms,
+            ends_ms=ends_ms,
+            directory=order.results,
+            waits_for=activity.waits_for,
+            error=activity.error,
+            notes=activity.notes,
+        )
+
+
+def _find_folder(home: Path | None) -> Path:
+    return keyring_of(home or home_folder()).folder / "batches"
+
+
+def open_batch(batch: str) -> Batch:
+    """Return the batch with this id, and create its directory if it has none."""
+    make_private_folder(_find_folder(None))
+    make_private_folder(_find_folder(None) / batch)
+    return Batch(_find_folder(None) / batch)
+
+
+def find_batch(name: str | None, home: Path | None = None) -> Batch | None:
+    """Return the user's batch whose id is `name`, or None."""
+    if not name or not re.fullmatch(f"[0-9a-f]{{{ID_CHARACTERS}}}", name):
+        return None
+    batch = Batch(_find_folder(home) / name)
+    return batch if batch.exists() else None
+
+
+def list_batches(home: Path | None = None) -> list[Batch]:
+    """Return the user's batches, the one that changed last first."""
+    databases = sorted(_find_folder(home).glob(f"*/{DATABASE}"), key=os.path.getmtime, reverse=True)
+    return [batch for path in databases if (batch := find_batch(path.parent.name, home))]

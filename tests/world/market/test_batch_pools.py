@@ -1,0 +1,35 @@
+"""The product's own batch finishes a sweep on a busy pool in each condition, within the odds that were quoted."""
+
+from __future__ import annotations
+
+from math import comb
+
+import pytest
+from tests.support.long_mode import FRESH, LARGE
+from tests.world.market.busy_pool import CONDITIONS, Sweep, run_sweep
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(2_400)]
+
+SEEDS = (1, 2, 3, 4, 5) if LARGE else (1 + FRESH % 5,)
+UNSTEADY = [name for name in CONDITIONS if name != "steady"] if LARGE else ["colluders+desktops"]
+
+
+def chance_of_at_least(wrong, draws, odds):
+    return sum(comb(draws, count) * odds**count * (1 - odds) ** (draws - count) for count in range(wrong, draws + 1))
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_steady_pool_finishes_all_in_twice_the_ideal_time_and_serves_another_user(seed):
+    figures = run_sweep(Sweep("steady", seed=seed, is_batch=True))
+    assert (figures.finished, figures.wrong) == (200, 0), figures
+    assert figures.hours <= 2 * figures.ideal_hours, figures
+    assert figures.short_minutes <= 15, figures
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("condition", UNSTEADY)
+def test_nineteen_in_twenty_finish_and_wrong_results_stay_within_the_odds(condition, seed):
+    figures = run_sweep(Sweep(condition, seed=seed, is_batch=True))
+    assert figures.finished >= 190, figures
+    assert figures.wrong < 30, figures
+    assert chance_of_at_least(figures.wrong, figures.draws, figures.quoted_odds) >= 0.01, figures
