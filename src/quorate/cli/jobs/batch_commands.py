@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import re
 import sys
 import time
@@ -14,14 +13,11 @@ import msgspec
 
 from quorate import errors
 from quorate.api.error_codes import exit_code
-from quorate.cli.jobs import batch_process
 from quorate.cli.terminal import foreground, render
+from quorate.client.batches import batch_process
 from quorate.client.batches.records import UNDER_WAY, Batch, BatchProgress, BatchRun, RunState, find_batch, list_batches
-from quorate.client.blocking import Quorate, connect
-from quorate.client.keys.keyring import keyring_of
 from quorate.client.wall_clock import now_ms
 from quorate.files.file_formatting import some
-from quorate.home.config import home_folder
 from quorate.market.amount_formatting import in_credits
 from quorate.model.units import DAY_MS
 
@@ -203,30 +199,3 @@ def print_batches(batches: Sequence[BatchProgress]) -> None:
         for progress in batches
     ]
     render.say_table(("batch", "name", "age", "runs", "credits"), rows)
-
-
-def cancel_batch(batch: Batch) -> BatchProgress:
-    """Stop the feeder and cancel the batch's jobs. The results that are saved stay."""
-    if batch.read_activity().state in ("ended", "cancelled"):
-        return batch.read_progress()
-    with batch_process.stop_feeder(batch), connect() as compute:
-        if batch.read_activity().state != "ended":
-            _cancel_jobs(batch, compute)
-            batch.update_activity(state="cancelled", waits_for="", error=None)
-    return batch.read_progress()
-
-
-def _cancel_jobs(batch: Batch, compute: Quorate) -> None:
-    keyring = keyring_of(home_folder())
-    places: dict[str, list[int]] = {}
-    for run in batch.list_runs(("waiting", "running")):
-        if run.key and (job := keyring.job_under(run.key)):
-            places.setdefault(job.hex(), []).append(run.place)
-    jobs = []
-    for name in places:
-        with contextlib.suppress(errors.UnknownJob):  # the feeder ended before the node had the job
-            jobs.append(compute.cancel(name).job)
-    for view in compute.wait_all(jobs):
-        batch.record_payment(view.job, view.paid_micro)
-        if not view.has_result:  # a job with a result is kept, so that a later command fetches it for free
-            batch.record_key(places[view.job], "", 0)

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from quorate import errors
-from quorate.cli.jobs import batch_process
+from quorate.client.batches import batch_process
 from quorate.client.batches.records import Batch, BatchOrder, StoredError
 
 if TYPE_CHECKING:

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import dataclasses
 import os
-import subprocess
-import time
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -13,7 +11,7 @@ import msgspec
 
 from quorate import errors
 from quorate.api.error_codes import error_named
-from quorate.cli.jobs import batch_process, run_summary
+from quorate.cli.jobs import run_summary
 from quorate.cli.jobs.each_run import draft_each
 from quorate.cli.jobs.result_output import destination
 from quorate.cli.options.batch_options import BatchOptions
@@ -21,6 +19,7 @@ from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.options.job_options import JobOptions
 from quorate.cli.options.option_checks import list_typed
 from quorate.cli.terminal import foreground, render
+from quorate.client.batches import batch_process
 from quorate.client.batches.batch_runs import compute_most_micro
 from quorate.client.batches.records import ID_CHARACTERS, Batch, BatchOrder, BatchRun, open_batch
 from quorate.client.blocking import connect
@@ -82,7 +81,7 @@ def submit_batch(words: Sequence[str], options: JobOptions, wanted: BatchOptions
         (batch.folder / batch_process.CANCEL_FILE).unlink(missing_ok=True)
         foreground.on_interruption(f"interrupted; batch {batch.id} goes on, and quorate cancel {batch.id} stops it")
         feeder = batch_process.start_feeder(batch, lock)
-    _await_start(batch, feeder)
+    batch_process.await_start(batch, feeder)
     count = render.plural(len(missing), "run") + (f" of {len(runs):,}" if len(missing) < len(runs) else "")
     line = f"batch {batch.id}: {count}, at most {in_credits(most_micro, rough=True)}; you can close this terminal"
     return _report(batch, "started", line, output)
@@ -121,18 +120,6 @@ def _plan_runs(batch: Batch, drafts: FileDrafts, missing: set[int], *, is_forced
             run = run._replace(state="waiting")
         runs.append(run)
     return runs
-
-
-def _await_start(batch: Batch, feeder: subprocess.Popen[bytes]) -> None:
-    """Wait until the feeder has read the files, so that this command can report what keeps it from starting."""
-    while batch.read_activity().state == "starting" and feeder.poll() is None:
-        time.sleep(batch_process.POLL_S)
-    activity = batch.read_activity()
-    if activity.error:
-        raise activity.error.rebuild()
-    if activity.state == "starting" and batch_process.is_wanted(batch):
-        fix = f"see {batch.folder / batch_process.LOG_FILE}, and submit the batch again"
-        raise errors.WorldError("the background process of the batch has ended", field="each", fix=fix)
 
 
 def _report_running(

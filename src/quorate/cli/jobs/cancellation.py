@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 
 from quorate import errors
 from quorate.cli.hosts.tickets import PREFIX, find_ticket
-from quorate.cli.jobs import batch_commands
 from quorate.cli.jobs.job_ids import JobFilter, job_named, newest_jobs, with_sender
 from quorate.cli.terminal import render
 from quorate.cli.terminal.foreground import with_client
+from quorate.client.batches.batch_process import cancel_batch
 from quorate.client.batches.records import BatchProgress, find_batch, list_batches
 from quorate.market.amount_formatting import in_credits
 
@@ -31,7 +31,7 @@ def cancel_one(job: str | None, privacy: str | None, *, is_json: bool) -> int:
 
         return following.cancel(ticket, is_json=is_json)
     if not privacy and (batch := find_batch(job)):
-        progress = batch_commands.cancel_batch(batch)
+        progress = cancel_batch(batch)
         if is_json:
             render.say_json(progress)
         else:
@@ -76,7 +76,7 @@ def cancel_several(names: Sequence[str], only: JobFilter, privacy: str | None, *
         return [(await job_named(client, name, privacy)).job for name in names if name not in batches]
 
     jobs = list(dict.fromkeys(with_client(find_jobs)))
-    stopped = [batch_commands.cancel_batch(batch) for batch in batches.values()]
+    stopped = [cancel_batch(batch) for batch in batches.values()]
     views = with_client(lambda client: _cancel_all(client, jobs))
     if is_json:
         render.say_json({"jobs": views, "batches": stopped})

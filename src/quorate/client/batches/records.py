@@ -143,9 +143,11 @@ class BatchProgress(msgspec.Struct, frozen=True, kw_only=True):
 class Batch:
     """One stored batch. Each method opens the database for one transaction, and raises WorldError if it cannot."""
 
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
+    def __init__(self, folder: Path, home: Path | None = None) -> None:
+        self.folder = folder.absolute()
         self.id = folder.name
+        self.home = (home or home_folder()).absolute()
+        """The Quorate home directory whose keys and node the batch uses."""
 
     @contextlib.contextmanager
     def _open(self) -> Iterator[sqlite3.Connection]:
@@ -262,18 +264,18 @@ def _find_folder(home: Path | None) -> Path:
     return keyring_of(home or home_folder()).folder / "batches"
 
 
-def open_batch(batch: str) -> Batch:
+def open_batch(batch: str, home: Path | None = None) -> Batch:
     """Return the batch with this id, and create its directory if it has none."""
-    make_private_folder(_find_folder(None))
-    make_private_folder(_find_folder(None) / batch)
-    return Batch(_find_folder(None) / batch)
+    make_private_folder(_find_folder(home))
+    make_private_folder(_find_folder(home) / batch)
+    return Batch(_find_folder(home) / batch, home)
 
 
 def find_batch(name: str | None, home: Path | None = None) -> Batch | None:
     """Return the user's batch whose id is `name`, or None."""
     if not name or not re.fullmatch(f"[0-9a-f]{{{ID_CHARACTERS}}}", name):
         return None
-    batch = Batch(_find_folder(home) / name)
+    batch = Batch(_find_folder(home) / name, home)
     return batch if batch.exists() else None
 
 
