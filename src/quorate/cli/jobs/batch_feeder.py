@@ -53,8 +53,8 @@ def _redraft(batch: Batch, order: BatchOrder) -> FileDrafts:
 
 
 def _feed(batch: Batch) -> None:
-    from quorate.client.batches.batch_runs import BatchRuns
     from quorate.client.blocking import connect
+    from quorate.client.each.batch_runs import BatchRuns
     from quorate.client.each.file_results import open_results
 
     drafts = None

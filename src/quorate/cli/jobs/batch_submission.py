@@ -20,8 +20,8 @@ from quorate.cli.options.job_options import JobOptions
 from quorate.cli.options.option_checks import list_typed
 from quorate.cli.terminal import foreground, render
 from quorate.client.batches import batch_process
-from quorate.client.batches.batch_runs import compute_most_micro
 from quorate.client.batches.records import ID_CHARACTERS, Batch, BatchOrder, BatchRun, open_batch
+from quorate.client.batches.terms import compute_most_micro, read_vote_terms
 from quorate.client.blocking import connect
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, Fitted
 from quorate.client.each.file_drafts import FileDrafts, find_files
@@ -66,9 +66,7 @@ def submit_batch(words: Sequence[str], options: JobOptions, wanted: BatchOptions
             pattern=wanted.each,
             out=str(out) if out else None,
             results=os.path.abspath(results),
-            proof=fitted.draft.proof,
-            operators=tuple(sorted({offer.operator for offer in fitted.quote.offers})),
-            operators_min=max(risk.thin_operators, fitted.quote.replicas) if risk else 0,
+            **read_vote_terms(fitted),
             has_budget=options.budget is not None,
             most_micro=most_micro,
         )

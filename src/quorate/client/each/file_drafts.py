@@ -151,6 +151,10 @@ class FileDrafts:
         content = _hash_file(file.name)
         return digest("draft", self.identity, file.local.path.encode(), content).hex()
 
+    def measure(self, place: int) -> int:
+        """Return the size of the file at this index, in bytes."""
+        return self.files[place].local.size_bytes
+
     def draft(self, places: Sequence[int]) -> Draft:
         """Read the files at these indexes, and return their job, which is an array for several. Raises a UserError."""
         files = [self.files[place] for place in places]

@@ -12,15 +12,14 @@ from collections import defaultdict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from itertools import islice, takewhile
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 from quorate import errors
 from quorate.api.error_codes import error_named
 from quorate.client.blocking import Quorate
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted
-from quorate.client.each.file_drafts import FileDrafts
-from quorate.client.each.file_results import Ending, FileResults, measure_results
+from quorate.client.each.file_results import Ending, measure_results
 from quorate.client.formatting.run_endings import find_run_error
 from quorate.client.functions.map_journal import JournalEntry, MapJournal
 from quorate.client.functions.map_progress import MapProgress
@@ -32,12 +31,13 @@ from quorate.client.local.run_errors import error_of
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
 from quorate.client.results.result import Result
+from quorate.client.results.result_files import SavedFile
 from quorate.execute.kinds import kind_of
 from quorate.execute.own_files import OWN_FILES_PROTOCOL
 from quorate.home.config import home_folder
 from quorate.model.job import ARRAY_OUTPUT_BYTES_MAX, INPUT_BYTES_MAX
 from quorate.model.runs.trap import RunStatus
-from quorate.model.units import MIB, MicroCredits
+from quorate.model.units import MIB, Digest, MicroCredits
 
 ARRAY_FILES_MAX = 64
 """With more, an element would have less room for its log than a job."""
@@ -48,6 +48,30 @@ PRICE_MARGIN = 16
 """A job's share of the budget also limits its fuel, so the share is at least this multiple of the highest price yet."""
 SHARED_LIMITS: dict[str, str] = {RunStatus.OUT_OF_FUEL: "fuel", RunStatus.OUTPUT_LIMIT: "output_bytes"}
 """The elements of an array share these limits, unless the user has set them explicitly."""
+
+
+class RunDrafts(Protocol):
+    """Drafts the jobs of the runs, as `FileDrafts` does. The runs of a detached map are calls instead of files."""
+
+    template: Draft
+    identity: Digest
+    names: list[str]
+
+    def measure(self, place: int) -> int: ...
+
+    def draft(self, places: Sequence[int]) -> Draft: ...
+
+
+class RunResults(Protocol):
+    """Keeps the results of the runs, as `FileResults` does."""
+
+    endings: dict[int, Ending]
+    saved: list[SavedFile]
+    earlier_micro: int
+
+    def save(
+        self, place: int, element: Element, error: errors.QuorateError | None, job: str, paid_micro: int
+    ) -> None: ...
 
 
 @dataclass(frozen=True, eq=False, kw_only=True)
@@ -68,8 +92,8 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
 
     def __init__(
         self,
-        drafts: FileDrafts,
-        results: FileResults,
+        drafts: RunDrafts,
+        results: RunResults,
         missing: Sequence[int],
         show: Callable[[str], None],
         *,
@@ -180,7 +204,7 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
     def _group(self) -> list[int]:
         """Return the first waiting file, and those that can share a job with it."""
         first = self._waiting[0].places[0]
-        count = min(self._array_files, ARRAY_BYTES // max(1, self._drafts.files[first].local.size_bytes))
+        count = min(self._array_files, ARRAY_BYTES // max(1, self._drafts.measure(first)))
         if not self._allows_arrays:
             return [first]
         parts = takewhile(lambda part: part.places[0] not in self._alone, islice(self._waiting, count))

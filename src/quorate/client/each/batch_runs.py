@@ -9,32 +9,26 @@ from itertools import islice
 
 from quorate import errors
 from quorate.client.batches.records import Batch, BatchRun, RunState, StoredError
+from quorate.client.batches.terms import compute_most_micro
 from quorate.client.blocking import Quorate
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted
-from quorate.client.each.file_drafts import FileDrafts
-from quorate.client.each.file_results import Ending, FileResults
-from quorate.client.each.file_runs import FileRuns, StartedFiles
+from quorate.client.each.file_results import Ending
+from quorate.client.each.file_runs import FileRuns, RunDrafts, RunResults, StartedFiles
 from quorate.client.functions.pacer import Pacer
 from quorate.client.functions.part_window import Part
 from quorate.client.keys.keyring import keyring_of
 from quorate.home.config import home_folder
-from quorate.model.responses.views import Quote
 from quorate.model.units import MicroCredits
 
 NOTES_MAX = 20
 FEW_CREDITS = "credits: your balance covers only one job at a time"
 
 
-def compute_most_micro(quote: Quote) -> int:
-    """Return the most that one job with this quote can cost."""
-    return quote.most_micro + quote.attempts_micro + quote.bond_fees_micro
-
-
 class BatchRuns(FileRuns):
     """The unfinished runs of a batch. After an error, make a new one: it continues from what is stored."""
 
-    def __init__(self, drafts: FileDrafts, results: FileResults, batch: Batch) -> None:
+    def __init__(self, drafts: RunDrafts, results: RunResults, batch: Batch) -> None:
         super().__init__(drafts, results, (), lambda text: None)
         self._batch = batch
         self._order = order = batch.read_order()
@@ -100,7 +94,7 @@ class BatchRuns(FileRuns):
             draft = replace(self._drafts.template, budget_micro=held_micro, elements=view.elements)
             part = Part([run.place for run in runs], retries=runs[0].redraws)
             self.running.append(StartedFiles(part, draft, view.job, elements=[run.element for run in runs]))
-        unsent.sort(key=lambda run: -self._drafts.files[run.place].local.size_bytes)
+        unsent.sort(key=lambda run: -self._drafts.measure(run.place))
         self._waiting = deque(Part([run.place], retries=run.redraws) for run in unsent)
         self._alone.update(run.place for run in unsent if run.redraws)
 
