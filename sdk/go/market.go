@@ -149,8 +149,8 @@ func (c *Client) juryJob(told *values.Case, budget int64) values.Job {
 		MatchMs: 30_000, TransferMs: 300_000, RunMs: max(core.Limits.RunMs, clocks.RunMs), VerifyMs: 60_000,
 	}
 	core.Timeouts.TransferMs = extendTransferMs(core.Timeouts, core.Proof, &c.genesis, false)
-	if clocks.TransferMs > slotWaitMs {
-		core.Timeouts.TransferMs = clocks.TransferMs
+	if untilStartMs(clocks) > slotWaitMs {
+		core.Timeouts.TransferMs = untilStartMs(clocks)
 	}
 	core.ExpiresMs = time.Now().UnixMilli() + dayMs + clocks.RunMs
 	// A juror may raise its price before the escrow opens.

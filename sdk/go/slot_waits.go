@@ -14,7 +14,15 @@ const slotWaitMs = dayMs - 1
 // longTimeoutMsMin is the shortest transfer timeout under which a node takes no substitute for a waiting member.
 const longTimeoutMsMin = 900_000
 
-// extendTransferMs returns the default transfer timeout of a job whose timeouts would be least if no provider were busy.
+// waitProtocol is the first protocol in which the wait for a slot has a limit of its own, WaitMs.
+const waitProtocol = 14
+
+// untilStartMs returns the longest allowed time from an assignment to the start of a member's run.
+func untilStartMs(timeouts values.Timeouts) int64 {
+	return timeouts.WaitMs + timeouts.TransferMs
+}
+
+// extendTransferMs returns the default time for wait and transfer of a job with the timeouts least on an idle network.
 // Under a short one, colluders that answer at once would replace the members that wait for a slot. It is a day, unless
 // the network would then refuse the job. A named bond locks stake for the whole term and is paid by the day, so it gets
 // the shortest timeout that brings no substitutes, within the days that are paid.

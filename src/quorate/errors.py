@@ -26,6 +26,7 @@ OPTION_OF_FIELD = {
     "replicas": "replication",
     "match_ms": "match-seconds",
     "transfer_ms": "transfer-seconds",
+    "wait_ms": "wait-seconds",
     "verify_ms": "verify-seconds",
     "prove_ms": "prove-seconds",
 }
@@ -826,7 +827,7 @@ class MatchTimeout(JobError):
 
 
 class TransferTimeout(JobError):
-    """The job timed out while its program and input were transferred to the providers."""
+    """The job timed out while its providers fetched its program and input, or waited for a free slot."""
 
 
 class RunTimeout(JobError):

@@ -4615,13 +4615,15 @@ type TierPrice struct {
 
 // The time limit of each phase, in milliseconds: match (until the escrow is open), transfer (until a member has
 // everything and starts), run (the guest), verify (from the first commitment that counts to the verdict), prove (from
-// the end of the run to its proof). `prove_ms` is 0 unless the proof method is `stark`.
+// the end of the run to its proof). `prove_ms` is 0 unless the proof method is `stark`. `wait_ms` is further time
+// before the start, in which a member may wait for a free slot. If it is above 0, nobody is replaced for waiting.
 type Timeouts struct {
 	MatchMs    int64 `json:"match_ms"`
 	TransferMs int64 `json:"transfer_ms"`
 	RunMs      int64 `json:"run_ms"`
 	VerifyMs   int64 `json:"verify_ms"`
 	ProveMs    int64 `json:"prove_ms"`
+	WaitMs     int64 `json:"wait_ms"`
 }
 
 // Asks the owner's node to add this service's traffic to its metrics, or without a `grant` to stop doing so.
@@ -5474,7 +5476,8 @@ type JobList struct {
 // the contract that the job calls, or empty. seals_program: Whether the compiled program or the model is encrypted.
 // runs_failed: How many runs of a `completed` array, or calls of a `map`, have failed. Only a client that can open the
 // result knows that. It is None otherwise, and for other jobs. runs: The number of runs or calls among which
-// `runs_failed` were counted, or None.
+// `runs_failed` were counted, or None. away: How many providers of this round are offline, and keep their places until
+// they return. is_split: Whether the providers of the latest round have revealed different results.
 type JobView struct {
 	Job            string      `json:"job"`
 	State          string      `json:"state"`
@@ -5528,6 +5531,8 @@ type JobView struct {
 	SealsProgram   bool        `json:"seals_program"`
 	RunsFailed     *int64      `json:"runs_failed"`
 	Runs           *int64      `json:"runs"`
+	Away           int64       `json:"away"`
+	IsSplit        bool        `json:"is_split"`
 }
 
 // Stake that is being withdrawn. It can be slashed until `due_ms`, and is free from then on.
@@ -6207,6 +6212,9 @@ type Risk struct {
 	Sentence          string `json:"sentence"`
 	ByPrice           bool   `json:"by_price"`
 	UnderLoad         string `json:"under_load"`
+	WorstWrongPpb     *int64 `json:"worst_wrong_ppb"`
+	ThinOperators     int64  `json:"thin_operators"`
+	ThinWrongPpb      *int64 `json:"thin_wrong_ppb"`
 }
 
 // What `account`, a machine of `operator`, did according to the event at log position `place`. `job` may be empty.

@@ -28,6 +28,20 @@ test("a job waits a day for busy providers, unless the term, a bond or the user 
   assert.equal(waitOf(plain.replicas(4).demands({ bond_micro: 1_000_000n })), 900_000n);
 });
 
+test("from protocol 14 on, the wait has a field of its own, unless the user sets only the transfer timeout", () => {
+  const timesOf = (draft, protocol = 14) => {
+    const { timeouts, expires_ms } = draft.build({}, 0n, GENESIS, protocol).core;
+    assert.ok(expires_ms > 3n * (timeouts.wait_ms ?? 0n));
+    return [timeouts.transfer_ms, timeouts.wait_ms ?? 0n];
+  };
+  const plain = job(PROGRAM);
+  assert.deepEqual(timesOf(plain), [300_000n, 86_099_999n]);
+  assert.deepEqual(timesOf(plain, 13), [86_399_999n, 0n]);
+  assert.deepEqual(timesOf(plain.timeouts({ transfer_ms: 7_000 })), [7_000n, 0n]);
+  assert.deepEqual(timesOf(plain.timeouts({ wait_ms: 9_000_000 })), [300_000n, 9_000_000n]);
+  assert.throws(() => timesOf(plain.timeouts({ wait_ms: 9_000 }), 13), /network upgrade/);
+});
+
 test("our BLAKE3 equals noble's around the borders of blocks, chunks, lanes and windows", () => {
   assert.ok(hashesQuickly());
   const borders = [1, 64, 128, ...[1, 2, 3, 4, 5, 7, 8, 9, 16, 17, 32, 35].map((chunks) => 1024 * chunks)];

@@ -188,7 +188,8 @@ class Draft:
             submission.
         hold: `named` if you set the budget. Otherwise `Client.fit` may lower the fuel until your free credits cover it,
             and then sets `shrunk`.
-        slot_wait: Set if you left the transfer timeout open. The client then shortens it to what the network allows.
+        slot_wait: Set if you left both the transfer timeout and the wait open. `timeouts.transfer_ms` then includes the
+            default wait, which the client fits to the network and, from protocol 14 on, signs as `wait_ms`.
     """
 
     program: Program

@@ -136,12 +136,23 @@ def _check_options(job: Job, genesis: Genesis, now_ms: Millis) -> None:
     require_compatible_options(core)
     require_returnable_output(core)
     _check_proving_options(job)
+    _check_wait(core)
     if core.data:
         kind.require_data_use(core.program, private=job.private)
     kind.require_use(core.resources, job.stored_bytes_most)
     sent_bytes = core.program.size_bytes + job.input_bytes + core.data_stored_bytes
     require_enough_bandwidth(core.resources, sent_bytes, core.timeouts.transfer_ms)
     _check_demands(job, genesis)
+
+
+def _check_wait(core: JobCore) -> None:
+    """Raise ContradictoryOptions if a job that must start at once has a wait for a slot (docs/adr/jobs.md)."""
+    if core.timeouts.wait_ms and (core.call or tier_of(core).is_joint):
+        raise ContradictoryOptions(
+            "a contract call or a job on secret shares cannot wait for a slot",
+            field="wait_ms",
+            fix=Fix("omit ", Options("wait_ms")),
+        )
 
 
 def _check_proving_options(job: Job) -> None:
@@ -320,7 +331,7 @@ def _check_dates(job: Job, genesis: Genesis, now_ms: Millis) -> None:
             "allows",
             field="timeouts",
             limit=f"{genesis.term_ms_max / 1000:.10g} s",
-            fix="lower --run-seconds, --transfer-seconds, --verify-seconds or --match-seconds",
+            fix="lower --run-seconds, --wait-seconds, --transfer-seconds, --verify-seconds or --match-seconds",
         )
 
 

@@ -1,16 +1,17 @@
 """How long a job waits for busy providers, and which jobs must not prefer idle ones (docs/adr/jobs.md).
 
-The transfer timeout also covers the wait for a free slot. If a job replaced its waiting members, colluders that answer
-at once would end up with all of its places. So clients sign a long timeout, and under a long timeout the requester's
-node replaces nobody for waiting.
+If a job replaced its waiting members, colluders that answer at once would end up with all of its places. So clients
+sign a long wait, during which the requester's node replaces nobody for waiting. From protocol 14 on, that wait is
+`Timeouts.wait_ms`. Older networks and older clients express it as a long transfer timeout.
 """
 
 from __future__ import annotations
 
+from quorate.errors import OtherVersion
 from quorate.market.bonds import count_paid_days
 from quorate.market.pricing import term_ms_least
 from quorate.model.buying import FIRM
-from quorate.model.demands import Proof, Timeouts
+from quorate.model.demands import WAIT_PROTOCOL, Proof, Timeouts
 from quorate.model.job import JobCore
 from quorate.model.network import Genesis
 from quorate.model.units import DAY_MS, ROUNDS_MAX, Millis
@@ -20,10 +21,10 @@ from quorate.verify.methods import method_of
 TRANSFER_MS = 300_000
 """The time for a transfer of small files, without any wait for a slot."""
 SLOT_WAIT_MS = DAY_MS - 1
-"""The transfer timeout that clients sign by default, unless the network allows only a shorter one. The missing
-millisecond lets a node distinguish this default from a user's explicit timeout of one day."""
+"""The default time for the wait and the transfer together, unless the network allows only less. If it is signed as the
+transfer timeout, the missing millisecond lets a node distinguish it from a user's explicit timeout of one day."""
 LONG_TIMEOUT_MS_MIN = 900_000
-"""With a shorter transfer timeout, a busy member is replaced instead of awaited."""
+"""With a shorter transfer timeout and no `wait_ms`, a busy member is replaced instead of awaited."""
 QUICK_START_MS = 60_000
 """For this long after its first assignments, a job replaces every member that drops out. Such a member has the same
 effect on the odds as a provider that was already absent at the draw."""
@@ -36,20 +37,36 @@ somewhat longer timeouts of a jury."""
 
 def keeps_waiting_members(timeouts: Timeouts) -> bool:
     """Return whether the members of a job with these timeouts keep their places while they wait for a slot."""
-    return timeouts.transfer_ms >= LONG_TIMEOUT_MS_MIN
+    return timeouts.wait_ms > 0 or timeouts.transfer_ms >= LONG_TIMEOUT_MS_MIN
+
+
+def require_wait_protocol(protocol: int) -> None:
+    """Raise OtherVersion unless a job may set `Timeouts.wait_ms` on a network with this `protocol`."""
+    if protocol < WAIT_PROTOCOL:
+        raise OtherVersion(
+            f"a separate limit on the wait for a slot needs protocol {WAIT_PROTOCOL}, but the network has {protocol}",
+            field="wait_ms",
+            fix="have all nodes install Quorate 0.7.0 and the founder run quorate network upgrade; until then, limit "
+            "the wait with --transfer-seconds (transfer_ms)",
+        )
+
+
+def compute_transfer_only_ms(timeouts: Timeouts) -> int:
+    """Return the transfer timeout without the default wait for a slot, which it includes before protocol 14."""
+    return TRANSFER_MS if timeouts.transfer_ms == SLOT_WAIT_MS else timeouts.transfer_ms
 
 
 def compute_room_wait_ms(timeouts: Timeouts) -> int:
     """Return how long a provider lets a job wait for memory or storage.
 
-    It then refuses, so that it can name the reason before the transfer timeout ends the job.
+    It then refuses, so that it can name the reason before the job times out.
     """
-    return timeouts.transfer_ms * 4 // 5
+    return timeouts.until_start_ms * 4 // 5
 
 
 def compute_late_refusal_ms(timeouts: Timeouts) -> int:
     """Return the time after which a refusal counts as the end of that wait. It allows for clock differences."""
-    return timeouts.transfer_ms * 3 // 4
+    return timeouts.until_start_ms * 3 // 4
 
 
 def may_prefer_idle_providers(core: JobCore) -> bool:

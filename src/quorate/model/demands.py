@@ -11,7 +11,7 @@ from quorate.model.job_parts.model_split import READABLE
 from quorate.model.network_membership import check_name
 from quorate.model.protocols import Since
 from quorate.model.serialization.codec import Part
-from quorate.model.units import COHORT_MAX, Count, Measurement, Ms, Word
+from quorate.model.units import COHORT_MAX, Count, Measurement, Millis, Ms, Word
 
 ProofMethod = Literal["trust", "rerun", "quorum", "attestation", "spot", "stark", "own"]
 """The registry of proof methods. Each name is a file in `verify/methods/`."""
@@ -28,6 +28,8 @@ UNTESTED_ENCLAVE = "untested-enclave"
 MEASUREMENTS_MAX = 16
 SIMULATED = "sim-"
 """The prefix of the names of simulated components."""
+WAIT_PROTOCOL = 14
+"""The first protocol in which the wait for a slot has a limit of its own."""
 
 
 class Proof(Part, frozen=True):
@@ -62,24 +64,31 @@ class Proof(Part, frozen=True):
 class Timeouts(Part, frozen=True):
     """The time limit of each phase, in milliseconds: match (until the escrow is open), transfer (until a member has
     everything and starts), run (the guest), verify (from the first commitment that counts to the verdict), prove (from
-    the end of the run to its proof). `prove_ms` is 0 unless the proof method is `stark`."""
+    the end of the run to its proof). `prove_ms` is 0 unless the proof method is `stark`. `wait_ms` is further time
+    before the start, in which a member may wait for a free slot. If it is above 0, nobody is replaced for waiting."""
 
     match_ms: Ms
     transfer_ms: Ms
     run_ms: Ms
     verify_ms: Ms
     prove_ms: Ms
+    wait_ms: Annotated[Ms, Since(WAIT_PROTOCOL)] = Millis(0)
 
     def __post_init__(self) -> None:
-        """Every field but `prove_ms` is at least 1."""
+        """Every field but `prove_ms` and `wait_ms` is at least 1."""
         for name in self.__struct_fields__:
-            if getattr(self, name) < 1 and name != "prove_ms":
+            if getattr(self, name) < 1 and name not in ("prove_ms", "wait_ms"):
                 raise InvalidField("a timeout cannot be zero", field=name, limit="at least 1 ms")
+
+    @property
+    def until_start_ms(self) -> int:
+        """The longest allowed time from an assignment to the start of the member's run."""
+        return self.wait_ms + self.transfer_ms
 
     @property
     def until_commit_ms(self) -> int:
         """The longest allowed time from an assignment to the member's commitment."""
-        return self.transfer_ms + self.run_ms + self.prove_ms
+        return self.until_start_ms + self.run_ms + self.prove_ms
 
 
 class Demands(Part, frozen=True):

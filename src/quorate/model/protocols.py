@@ -13,7 +13,7 @@ from typing import NamedTuple
 from quorate.errors import OtherVersion
 
 OLDEST = 9
-NEWEST = 13
+NEWEST = 14
 """New networks start with this protocol. Once it is released, any new field, transaction or rule needs a new number."""
 
 
@@ -86,22 +86,24 @@ _TENTH = Rules(
 )
 _ELEVENTH = _TENTH._replace(service_edition=3)
 _TWELFTH = _ELEVENTH._replace(spreads_replicas=True, clears_honest_votes=True, seals_programs=True, copies_ledger=True)
+_THIRTEENTH = _TWELFTH._replace(
+    relays_reveals=True,
+    trims_copies=True,
+    bills_crashes_by_use=True,
+    bonds_follow_price=True,
+    holds_deposits=True,
+    lends_by_owner=True,
+)
 RULES: Mapping[int, Rules] = {
     9: Rules(offers_name_protocol=False, engine_at_tie=""),
     10: _TENTH,
     11: _ELEVENTH,
     12: _TWELFTH,
-    13: _TWELFTH._replace(
-        relays_reveals=True,
-        trims_copies=True,
-        bills_crashes_by_use=True,
-        bonds_follow_price=True,
-        holds_deposits=True,
-        lends_by_owner=True,
-    ),
+    13: _THIRTEENTH,
+    14: _THIRTEENTH,
 }
 """Protocol 11 changes no rule of a transaction that existed before. It adds the handover of a sequencer, and native
-services. The rules of a released protocol never change."""
+services. Protocol 14 adds the field `Timeouts.wait_ms`. The rules of a released protocol never change."""
 
 
 def rules_among(protocols: Iterable[int]) -> Rules:

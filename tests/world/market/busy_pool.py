@@ -154,8 +154,12 @@ def draft(given: bytes, sweep: Sweep) -> Draft:
     job = Job.builder().wasm(PROGRAM).private_input(given).with_ownership_proof().budget(10**8)
     job = job.limits(ResourceLimits(fuel=10**12, run_ms=4 * HOUR_S * 1000))
     job = job.proof("quorum", threshold=sweep.threshold).replication(sweep.replicas)
-    default_ms = job.build().timeouts.transfer_ms * HOUR_S // 3600  # the product's own default, scaled
-    return job.timeouts(transfer_ms=sweep.transfer_minutes * 1000 or default_ms).build()
+    if sweep.transfer_minutes:
+        return job.timeouts(transfer_ms=sweep.transfer_minutes * 1000).build()
+    usual = job.build()  # the product's own defaults, which are scaled below
+    transfer_ms = usual.without_slot_wait().timeouts.transfer_ms
+    wait_ms = usual.timeouts.until_start_ms - transfer_ms
+    return job.timeouts(transfer_ms=transfer_ms * HOUR_S // 3600, wait_ms=wait_ms * HOUR_S // 3600).build()
 
 
 async def come_and_go(world: World, name: str, record: Record) -> None:

@@ -51,7 +51,7 @@ def test_a_waiting_job_keeps_the_members_that_were_drawn_first():
         job = await world.submit(vote().build())
         assert await world.result(job) == b"cba"
         state = state_of(world, job)
-        assert state.terms.timeouts.transfer_ms == DAY_MS - 1
+        assert (state.terms.timeouts.transfer_ms, state.terms.timeouts.until_start_ms) == (300_000, DAY_MS - 1)
         assert members_of(world, job) == [[entry.provider for entry in state.order[:4]]]
 
     play(story)
@@ -175,9 +175,9 @@ def test_the_wait_fits_the_term_of_the_network(proof, run_hours, term_hours, wai
         builder = vote() if proof == "quorum" else job_of().proof(proof)
         job = await world.submit(builder.limits(ResourceLimits(run_ms=run_hours * HOUR_MS)).build())
         assert await world.result(job) == b"cba"
-        transfer_ms = state_of(world, job).terms.timeouts.transfer_ms
-        assert (transfer_ms + 1) // HOUR_MS == wait_hours
-        assert transfer_ms >= 300_000
+        timeouts = state_of(world, job).terms.timeouts
+        assert (timeouts.until_start_ms + 1) // HOUR_MS == wait_hours
+        assert timeouts.transfer_ms == 300_000
 
     term_ms = int(term_hours * HOUR_MS)
     play(story, providers=12, genesis=lambda genesis: msgspec.structs.replace(genesis, term_ms_max=term_ms))

@@ -10,7 +10,7 @@ import { decode, encode } from "../model/codec.js";
 import { ARRAY_OUTPUT_BYTES_MAX, PLAIN, SHORT_ID_BYTES } from "../model/rules.js";
 import { GIVEN, programOf, wasmProgram } from "./programs.js";
 import type { OpenCore } from "./sealing.js";
-import { extendTransferMs } from "./slot-waits.js";
+import { WAIT_PROTOCOL, extendTransferMs, requireWaitProtocol, untilStartMs } from "./slot-waits.js";
 import { STARTER_FUEL, starterFor } from "./starter.js";
 
 export type Amount = number | bigint;
@@ -287,20 +287,25 @@ export class Draft {
     return this.#work.script && !isTight && fuel > 0n && fuel < SCRIPT_FUEL ? STARTER_FUEL : 0n;
   }
 
-  /** For the client: the job at one node, and the bytes that go with it. `genesis` limits its wait for free slots. */
-  build(parties: Pick<v.JobCore, "network" | "requester" | "node">, nowMs: bigint, genesis?: v.Genesis) {
+  /**
+   * For the client: the job at one node, and the bytes that go with it. `genesis` limits its wait for free slots, and
+   * `protocol`, the one in force, decides in which field that wait is signed.
+   */
+  build(parties: Pick<v.JobCore, "network" | "requester" | "node">, nowMs: bigint, genesis?: v.Genesis, protocol = 0) {
     const [{ program, code, called }, chosen] = [this.#work, this.#chosen];
     const [elements, { input, input_media }] = [chosen.input?.items.length ?? 1, this.#packed()];
     const { limits, timeouts: least } = this.#bounds(BigInt(elements));
     const isSold = program.kind === "function";
     const proof = called?.proof ?? chosen.proof ?? (isSold ? TRUST : RERUN);
     let timeouts = least;
+    if (genesis && least.wait_ms) requireWaitProtocol(protocol);
     // A contract call has no substitutes, and must not take effect a day later.
-    if (genesis && !called && chosen.timeouts?.transfer_ms === undefined) {
-      const hasBond = Boolean(chosen.demands?.bond_micro);
-      timeouts = { ...least, transfer_ms: extendTransferMs(least, proof, genesis, hasBond) };
+    if (genesis && !called && chosen.timeouts?.transfer_ms === undefined && chosen.timeouts?.wait_ms === undefined) {
+      const totalMs = extendTransferMs(least, proof, genesis, Boolean(chosen.demands?.bond_micro));
+      if (protocol < WAIT_PROTOCOL) timeouts = { ...least, transfer_ms: totalMs };
+      else timeouts = { ...least, wait_ms: totalMs - least.transfer_ms };
     }
-    const lifeMs = timeouts.match_ms + 3n * (timeouts.transfer_ms + timeouts.run_ms + timeouts.verify_ms) + 600_000n;
+    const lifeMs = timeouts.match_ms + 3n * (untilStartMs(timeouts) + timeouts.run_ms + timeouts.verify_ms) + 600_000n;
     const profile = isSold && proof.method !== "trust" ? "repeatable" : program.profile;
     // prettier-ignore
     const core: OpenCore = {

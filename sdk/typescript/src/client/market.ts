@@ -9,7 +9,7 @@ import { PLAIN } from "../model/rules.js";
 import { need } from "../rules/need.js";
 import type { Door } from "./door.js";
 import { NO_DEMANDS, TRUST } from "./draft.js";
-import { DAY_MS, SLOT_WAIT_MS, extendTransferMs } from "./slot-waits.js";
+import { DAY_MS, SLOT_WAIT_MS, extendTransferMs, untilStartMs } from "./slot-waits.js";
 
 type Parties = Pick<v.JobCore, "network" | "requester" | "node">;
 
@@ -87,7 +87,7 @@ export function juryJob(
     disputes: told.dispute,
     proof: told.proof,
     limits: { ...limits, run_ms },
-    timeouts: { ...least, transfer_ms: timeouts.transfer_ms > SLOT_WAIT_MS ? timeouts.transfer_ms : waitMs },
+    timeouts: { ...least, transfer_ms: untilStartMs(timeouts) > SLOT_WAIT_MS ? untilStartMs(timeouts) : waitMs },
     // A juror may raise its price before the escrow opens.
     budget_micro: min(budget, 2n * most + pledge),
     expires_ms: BigInt(Date.now()) + DAY_MS + timeouts.run_ms,

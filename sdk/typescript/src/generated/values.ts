@@ -5138,7 +5138,8 @@ export interface TierPrice {
 /**
  * The time limit of each phase, in milliseconds: match (until the escrow is open), transfer (until a member has
  * everything and starts), run (the guest), verify (from the first commitment that counts to the verdict), prove (from
- * the end of the run to its proof). `prove_ms` is 0 unless the proof method is `stark`.
+ * the end of the run to its proof). `prove_ms` is 0 unless the proof method is `stark`. `wait_ms` is further time
+ * before the start, in which a member may wait for a free slot. If it is above 0, nobody is replaced for waiting.
  */
 export interface Timeouts {
   readonly match_ms: bigint;
@@ -5146,6 +5147,7 @@ export interface Timeouts {
   readonly run_ms: bigint;
   readonly verify_ms: bigint;
   readonly prove_ms: bigint;
+  readonly wait_ms?: bigint;
 }
 
 /**
@@ -6139,7 +6141,8 @@ export interface JobList {
  * the contract that the job calls, or empty. seals_program: Whether the compiled program or the model is encrypted.
  * runs_failed: How many runs of a `completed` array, or calls of a `map`, have failed. Only a client that can open the
  * result knows that. It is None otherwise, and for other jobs. runs: The number of runs or calls among which
- * `runs_failed` were counted, or None.
+ * `runs_failed` were counted, or None. away: How many providers of this round are offline, and keep their places until
+ * they return. is_split: Whether the providers of the latest round have revealed different results.
  */
 export interface JobView {
   readonly job: string;
@@ -6194,6 +6197,8 @@ export interface JobView {
   readonly seals_program: boolean;
   readonly runs_failed: bigint | null;
   readonly runs: bigint | null;
+  readonly away: number;
+  readonly is_split: boolean;
 }
 
 /**
@@ -6991,6 +6996,9 @@ export interface Risk {
   readonly sentence: string;
   readonly by_price: boolean;
   readonly under_load: string;
+  readonly worst_wrong_ppb: number | null;
+  readonly thin_operators: number;
+  readonly thin_wrong_ppb: number | null;
 }
 
 /**

@@ -110,7 +110,7 @@ function ofProposal({ owners, operators, least }: v.OwnersProposal): Rule[] {
 
 export const RULES: Record<string, ((item: never) => Rule[]) | undefined> = {
   JobLimits: positive,
-  Timeouts: ({ prove_ms: _, ...others }: v.Timeouts) => positive(others),
+  Timeouts: ({ prove_ms: _, wait_ms: __, ...others }: v.Timeouts) => positive(others),
   Prices: ({ prove_micro: amounts }: v.Prices) => [
     [
       "prove_micro",

@@ -291,6 +291,7 @@ def timeouts_of(options: JobOptions) -> dict[str, int]:
     given = (
         ("match_ms", "match-seconds", options.match_seconds),
         ("transfer_ms", "transfer-seconds", options.transfer_seconds),
+        ("wait_ms", "wait-seconds", options.wait_seconds),
         ("verify_ms", "verify-seconds", options.verify_seconds),
         ("prove_ms", "prove-seconds", options.prove_seconds),
         ("run_ms", "array-seconds", options.array_seconds),

@@ -93,6 +93,9 @@ FOR_OUT = Scope(SCRIPTS | PROVIDERS, fixes={SHARES: "omit --out, and add > FILE 
 FOR_OFFERS = Scope(PROVIDERS | Mode.SHARES)
 FOR_GPUS = Scope(ONE_JOB | Mode.MODEL, deferred=Mode.EACH | Mode.CONTRACT | SPLITS | Mode.SHARES)
 FOR_NETWORKS = Scope(PROVIDERS | Mode.SHARES | Mode.AWAY)
+FOR_WAITING = Scope(
+    PROVIDERS | Mode.AWAY, fixes={Mode.SHARES: "omit {option}; jobs on shares do not wait"}, is_before_program=True
+)
 SAVE_FIRST = {Mode.PROJECT: "omit --away, or save the command with --save and then run quorate run --away"}
 FOR_BUYING = Scope(PROVIDERS & ~Mode.EACH)
 FOR_WAY = replace(FOR_BUYING, only={Mode.MODEL: lambda way: way not in ("stoppable", "reserved")})
@@ -329,8 +332,11 @@ class JobOptions(TableOptions):
     match_seconds: Annotated[float | None, Parameter(group=CLOCKS), FOR_NETWORKS] = None
     """The timeout for finding providers and reserving the money, in seconds (default: 30)."""
     transfer_seconds: Annotated[float | None, Parameter(group=CLOCKS), FOR_NETWORKS] = None
-    """The timeout for providers to fetch the job, get a free slot and start, in seconds (default: up to a day). Below
-    900, a provider that is late gets a substitute, which favours colluders on a busy network."""
+    """The timeout for providers to fetch the job and start, in seconds (default: 300, or more for large files). Without
+    --wait-seconds it also limits the wait for a slot, and below 900 a late provider then gets a substitute, which
+    favours colluders on a busy network."""
+    wait_seconds: Annotated[float | None, Parameter(group=CLOCKS), FOR_WAITING] = None
+    """How long providers may wait for a free slot, in seconds, in addition to the transfer (default: up to a day)."""
     verify_seconds: Annotated[float | None, Parameter(group=CLOCKS), FOR_NETWORKS] = None
     """The timeout for the remaining votes after the first one, in seconds (default: 60)."""
     prove_seconds: Annotated[float | None, Parameter(group=CLOCKS), FOR_PROVING] = None

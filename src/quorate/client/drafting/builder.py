@@ -555,19 +555,22 @@ class Builder:
         run_ms: int = UNSET,
         prove_ms: int = UNSET,
         verify_ms: int = UNSET,
+        wait_ms: int = UNSET,
         **unknown: int,
     ) -> Builder:
         """Set the timeouts of the job's phases, in milliseconds. A timeout that you omit stays unchanged.
 
         Args:
             match_ms: For finding providers and opening the escrow. Default: 30,000.
-            transfer_ms: For a provider to download everything, get a free slot and start. Default: a day, or less if
-                the network requires it; for contract calls and secret shares, 300,000 plus time for large inputs.
-                Below 900,000, a provider that is late gets a substitute, which favours colluders on a busy network.
+            transfer_ms: For a provider to download everything and start. Default: 300,000 plus time for large inputs.
+                If you set it without `wait_ms`, it also limits the wait for a slot. Below 900,000, a provider that is
+                late then gets a substitute, which favours colluders on a busy network.
             run_ms: For running the program. Default: the `run_ms` of `limits`; for an array, up to 600,000 for all
                 runs.
             prove_ms: With proof method `stark`, for creating the proof. Default: 300,000.
             verify_ms: For the vote on the result. Default: 60,000.
+            wait_ms: For a provider to get a free slot, in addition to `transfer_ms`. It needs protocol 14. Default: a
+                day for both together, or less if the network requires it. Contract calls and secret shares do not wait.
             **unknown: Not accepted. Any other keyword raises InvalidField.
         """
         if unknown:
@@ -581,6 +584,7 @@ class Builder:
                 "run_ms": run_ms,
                 "prove_ms": prove_ms,
                 "verify_ms": verify_ms,
+                "wait_ms": wait_ms,
             }
         )
         return self
@@ -869,7 +873,7 @@ class Builder:
         )
         # Jobs on secret shares get no extra time to wait for a slot: their members hold slots while they wait for each
         # other, and have no substitutes.
-        if "transfer_ms" not in self._timeouts and not draft.tier.is_joint:
+        if self._timeouts.keys().isdisjoint(("transfer_ms", "wait_ms")) and not draft.tier.is_joint:
             draft = draft.with_slot_wait(extends_expiry="expires_in_ms" not in rest)
         return first_packed(draft)
 

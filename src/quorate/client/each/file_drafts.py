@@ -112,7 +112,7 @@ class FileDrafts:
         self._arrays: dict[int, Draft] = {}
         self._script_digest = self._hash_script()
         # Budget and timeouts do not change a result, so raising them must not repeat the finished runs.
-        timeouts = msgspec.structs.replace(template.timeouts, match_ms=1, transfer_ms=1, verify_ms=1)
+        timeouts = msgspec.structs.replace(template.timeouts, match_ms=1, transfer_ms=1, verify_ms=1, wait_ms=0)
         plain = replace(template, budget_micro=0, timeouts=timeouts, expires_in_ms=0, local_files=())  # type: ignore[arg-type]
         # Large files count by their content, and not by their dates. The program of a container names its image.
         large = () if request.container else template.local_files

@@ -141,8 +141,8 @@ def jury_job(case: Case, parties: Parties, genesis: Genesis, budget_micro: int, 
         prove_ms=Millis(0),
     )
     transfer_ms = extend_transfer_ms(timeouts, case.proof, genesis, has_bond=False)
-    if old_timeouts.transfer_ms > SLOT_WAIT_MS:
-        transfer_ms = old_timeouts.transfer_ms
+    if old_timeouts.until_start_ms > SLOT_WAIT_MS:
+        transfer_ms = Millis(old_timeouts.until_start_ms)
     copy = replace(
         without_demands(core),
         requester=parties.requester,

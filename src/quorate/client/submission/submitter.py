@@ -55,7 +55,8 @@ from quorate.errors import (
     WorldError,
 )
 from quorate.execute.kinds import is_revised
-from quorate.market.slot_waits import extend_transfer_ms
+from quorate.market.slot_waits import extend_transfer_ms, require_wait_protocol
+from quorate.model.demands import WAIT_PROTOCOL
 from quorate.model.enclave import EvidenceOrder
 from quorate.model.job import Job
 from quorate.model.protocols import rules_among
@@ -113,6 +114,7 @@ class Submitter:
         self.keys = KeyFinder(draw_verifier.identity, keyring, api)
         self.placer = Placer(parties, api, draw_verifier.genesis.caps.limits)
         self._programs = ProgramSealer(parties, api, draw_verifier.genesis.version)
+        self._protocol = draw_verifier.genesis.version  # the newest one known to be in force
         self.splits = OwnSplits(keyring.folder)
         self.upload_progress: DataProgress | None = None
         self.on_replacement: Callable[[str], None] = print_warning
@@ -358,13 +360,18 @@ class Submitter:
         return self._fit_slot_wait(hook.prepare(draft) if hook else add_sealing_time(draft))
 
     def _fit_slot_wait(self, draft: Draft) -> Draft:
-        """Shorten the default wait for a free provider to what this network allows at no extra cost."""
+        """Shorten the default wait for a free provider to what this network allows at no extra cost, and separate it
+        from the transfer timeout if the network's protocol can express that."""
         if not draft.waits_by_default:
             return draft
         least = draft.without_slot_wait().timeouts
         has_bond = bool(draft.demands.bond_micro)
-        transfer_ms = extend_transfer_ms(least, draft.proof, self._draw_verifier.genesis, has_bond=has_bond)
-        return draft.without_slot_wait(transfer_ms)
+        until_start_ms = extend_transfer_ms(least, draft.proof, self._draw_verifier.genesis, has_bond=has_bond)
+        fitted = draft.without_slot_wait(until_start_ms)
+        # A job that limits its bandwidth may need the whole time for its transfer.
+        if self._protocol < WAIT_PROTOCOL or draft.resources.bandwidth_bytes_per_s:
+            return fitted
+        return replace(fitted, timeouts=msgspec.structs.replace(least, wait_ms=until_start_ms - least.transfer_ms))
 
     async def _upload_local_files(self, drafts: Sequence[Draft]) -> list[Draft]:
         """Upload the drafts' local files as data sets, and return drafts that refer to those data sets."""
@@ -393,11 +400,16 @@ class Submitter:
             raise error_named(quoted.error, quoted.detail)
 
     async def _require_protocol(self, drafts: Sequence[Draft]) -> None:
-        """Raise OtherVersion if a module needs newer WebAssembly features than the network's protocol supports."""
+        """Learn the network's protocol if it matters for the drafts. Raise OtherVersion if it lacks a WebAssembly
+        feature that a module needs, or a wait that the user has set."""
         needed = protocol_of(tuple(draft.program for draft in drafts))
-        if needed <= self._draw_verifier.genesis.version:
-            return
-        protocol = (await self._api.ask(overview.node_state, None)).protocol
+        has_named_wait = any(draft.timeouts.wait_ms for draft in drafts)
+        waits = has_named_wait or any(draft.waits_by_default for draft in drafts)
+        if self._protocol < max(needed, WAIT_PROTOCOL if waits else 0):
+            self._protocol = (await self._api.ask(overview.node_state, None)).protocol
+        protocol = self._protocol
+        if has_named_wait:
+            require_wait_protocol(protocol)
         if protocol < needed:
             raise OtherVersion(
                 f"the program is a component or uses newer features of WebAssembly, which need protocol {needed}, but "

@@ -315,13 +315,16 @@ def _rebuild_draft(original: OriginalJob, given: RunInput, draft: Draft, note: C
         request.note(line)
     fresh = _match_edition(fresh, original).without_slot_wait()
     transfer_ms = max(draft.timeouts.transfer_ms, fresh.timeouts.transfer_ms)  # packages may have been added
+    wait_ms = draft.timeouts.wait_ms
+    if wait_ms:  # the further time comes out of the wait, so that the term does not grow
+        wait_ms = Millis(max(1, draft.timeouts.until_start_ms - transfer_ms))
     return replace(
         draft,
         program=msgspec.structs.replace(fresh.program, given=draft.program.given),
         module=fresh.module,
         dependencies=fresh.dependencies,
         input=fresh.input,
-        timeouts=msgspec.structs.replace(draft.timeouts, transfer_ms=transfer_ms),
+        timeouts=msgspec.structs.replace(draft.timeouts, transfer_ms=transfer_ms, wait_ms=wait_ms),
         expires_in_ms=max(draft.expires_in_ms, fresh.expires_in_ms),
     )
 

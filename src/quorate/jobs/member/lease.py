@@ -59,7 +59,7 @@ from quorate.jobs.member.statements import (
     is_valid_peer_reveal,
 )
 from quorate.market.channel_dues import due_micro
-from quorate.market.slot_waits import QUICK_START_MS, SLOT_WAIT_MS, TRANSFER_MS
+from quorate.market.slot_waits import QUICK_START_MS, compute_transfer_only_ms
 from quorate.market.unfinished_runs import NO_USE
 from quorate.model.assignment import Assignment, CancelOrder
 from quorate.model.claim import DeliveryAck, Opening, RoundAbort, RoundClose
@@ -167,13 +167,14 @@ def deadline(state: LeaseState) -> Millis | None:
 def _compute_voucher_deadline(state: LeaseState) -> Millis:
     """Return until when a provider that has committed waits for the voucher of a payment channel.
 
-    The job reserves some of the channel's credits until then. The default transfer timeout (`SLOT_WAIT_MS`) includes a
-    day of waiting for a free worker. That wait is over by now, so the shorter `TRANSFER_MS` is used instead.
+    The job reserves some of the channel's credits until then. The agreement's term includes the wait for a free slot,
+    which is a day by default. That wait is over by now, so only the time for transfers counts.
     """
     terms = state.terms
-    if terms.timeouts.transfer_ms != SLOT_WAIT_MS:
+    transfer_ms = compute_transfer_only_ms(terms.timeouts)
+    if transfer_ms == terms.timeouts.until_start_ms:
         return terms.settle_by_ms
-    wait_ms = 2 * TRANSFER_MS + terms.timeouts.run_ms + terms.timeouts.verify_ms
+    wait_ms = 2 * transfer_ms + terms.timeouts.run_ms + terms.timeouts.verify_ms
     return Millis(min(terms.settle_by_ms, state.since_ms + wait_ms))
 
 

@@ -95,7 +95,7 @@ def must_stay_open(state: JobState, now: Millis) -> bool:
 
 def may_begin_again(state: JobState, slot: Slot, now: Millis) -> bool:
     """Return whether a member that has reconnected gets the whole time limit for a new run."""
-    return is_long_vote(state, now) and now < slot.assigned_ms + state.value.core.timeouts.transfer_ms
+    return is_long_vote(state, now) and now < slot.assigned_ms + state.value.core.timeouts.until_start_ms
 
 
 def find_overdue_member(state: JobState, now: Millis) -> Slot | None:

@@ -386,12 +386,12 @@ def _has_lost_all_providers(state: JobState, event: Tick, now: Millis) -> bool:
 
     The cause is then probably this node's own connection, even if it can still reach a local ledger. Replacing the
     providers that are still working would keep only those that committed immediately. So the timeouts pause, for at
-    most one transfer timeout. `now` is the node's time in Unix milliseconds.
+    most the job's wait for a slot. `now` is the node's time in Unix milliseconds.
     """
     core = state.value.core
     if event.peers is None or state.stage != "round" or not is_patient_vote(core):
         return False
-    if now >= state.stage_ms + core.timeouts.transfer_ms or len(state.order) <= state.current.width:
+    if now >= state.stage_ms + core.timeouts.until_start_ms or len(state.order) <= state.current.width:
         return False
     others = {entry.provider for entry in state.order} - {state.terms.node}
     return others.isdisjoint(event.peers) and not others <= event.departed

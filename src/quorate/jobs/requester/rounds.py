@@ -4,7 +4,7 @@ revealed votes (messages 5 to 10 and rule R7 of docs/spec/protocol.md).
 If a member is unreachable, is silent or refuses, the next one in the draw takes its position in the same round. If a
 round ends without a quorum, a new round starts with members that were in no earlier round. A member counts as silent
 only if its node sends nothing at all, so that concurrent jobs do not shorten one another's timeouts. A member that
-waits for a free worker is replaced only if the transfer timeout is short (`market/slot_waits.py`). If enough others
+waits for a free worker is replaced only if the job allows no wait (`market/slot_waits.py`). If enough others
 have committed, the round closes without a slow member. A dropped member that had accepted the job is told to stop.
 After a vote's first minute, `absences.py` limits these replacements.
 
@@ -18,6 +18,7 @@ from collections.abc import Mapping
 import msgspec
 
 from quorate.crypto.digests import remembered_digest
+from quorate.errors import cause_and_fix
 from quorate.jobs.events import Received
 from quorate.jobs.requester import absences, endings, spare_members, split_votes
 from quorate.jobs.requester.state import (
@@ -49,6 +50,7 @@ from quorate.jobs.requester.timeouts import (
     SILENCE_MS,
     SKIPPED_RESENDS,
     STOP_PROBE_MS,
+    WAIT_FIX,
     compute_commit_deadline,
     compute_reveal_deadline,
     compute_reveal_grace_ms,
@@ -301,6 +303,8 @@ def _drop_without_substitute(state: JobState, slot: Slot, refusal: str, now: Mil
         state, effects = _close_if_ready(state, now)
     else:
         detail = f"provider {slot.member.hex()[:8]} {GAVE_UP}: {ascii(refusal)[1:-1][:140]}"
+        if state.value.core.timeouts.wait_ms:
+            detail = f"{cause_and_fix(detail)[0]}; fix: {WAIT_FIX}"
         state, effects = endings.give_up(state, now, ending="timed_out", error="TransferTimeout", detail=detail)
     return state, (*stop, *effects)
 
@@ -605,11 +609,11 @@ def _find_reason_to_drop(state: JobState, slot: Slot, heard: Mapping[NodeId, Mil
         return _classify_silence(slot)
     if slot.started_ms and now > compute_commit_deadline(state, slot) + RUN_GRACE_MS:
         return "timed out waiting for its result"
-    # With a long transfer timeout, or without a substitute, the member keeps its position until the round times out.
+    # If the job allows a wait, or without a substitute, the member keeps its position until the round times out.
     timeouts = state.value.core.timeouts
     if (
         not slot.started_ms
-        and now >= slot.assigned_ms + timeouts.transfer_ms
+        and now >= slot.assigned_ms + timeouts.until_start_ms
         and not keeps_waiting_members(timeouts)
         and spare_members.list_spare_members(state)
     ):
@@ -676,7 +680,7 @@ def on_member_returned(state: JobState, member: NodeId, now: Millis) -> JobStep:
     """Resend the job's pending message to the provider `member`, which is online again. It may have crashed, and must
     then run the program again.
 
-    Its timeouts restart, but only the first time. In a long vote its run may begin again until the transfer timeout.
+    Its timeouts restart, but only the first time. In a long vote its run may begin again until the wait has ended.
 
     `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
     """

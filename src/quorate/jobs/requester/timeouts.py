@@ -1,7 +1,7 @@
 """A job's timeouts: one for each phase (match, transfer, run, verify), and shorter ones for the responses of peers.
 
 Each job sets its own phase timeouts. The timeouts for peers are the same for all jobs. A `Slot` is a provider's record
-in a round. Under a *long* transfer timeout (`keeps_waiting_members`), a busy provider keeps its place while it waits.
+in a round. If the job allows a wait (`keeps_waiting_members`), a busy provider keeps its place while it waits.
 """
 
 from __future__ import annotations
@@ -11,7 +11,12 @@ from quorate.jobs.large_files import estimate_sealing_ms
 from quorate.jobs.requester.state import JobState, Slot
 from quorate.ledger.escrows.result_parts import is_large
 from quorate.market.crash_bills import compute_repeat_ms
-from quorate.market.slot_waits import SLOT_WAIT_MS, TRANSFER_MS, compute_late_refusal_ms, keeps_waiting_members
+from quorate.market.slot_waits import (
+    TRANSFER_MS,
+    compute_late_refusal_ms,
+    compute_transfer_only_ms,
+    keeps_waiting_members,
+)
 from quorate.model.units import HOUR_MS, Millis
 from quorate.verify.methods import method_of
 
@@ -54,6 +59,8 @@ METER_TOLERANCE_MS = 1_000
 
 LEDGER_FIX = "start or reconnect the sequencer, or the validators that quorate ledger status shows as missing"
 """The advice for a job whose ledger has stopped, where a longer timeout would not help."""
+WAIT_FIX = "increase --wait-seconds (wait_ms), or submit the job again when providers are free"
+"""The advice for a job that has used up its wait for a slot."""
 NAMED_MAX = 4
 """The maximum number of providers that a timeout message lists by name."""
 
@@ -83,10 +90,10 @@ def phase_deadline(state: JobState) -> Millis:
     if state.stage in ("matching", "escrow"):
         return Millis((state.moved_ms or state.submitted_ms) + timeouts.match_ms)
     if state.stage == "wraps":
-        # While the client encrypts the input key ("wraps"), shorten the default transfer timeout, which is long to wait
-        # for busy providers. Otherwise a client that has exited would leave its credits reserved that long.
-        is_default = timeouts.transfer_ms == SLOT_WAIT_MS and not state.terms.is_joint
-        return Millis(state.escrow_ms + (TRANSFER_MS if is_default else timeouts.transfer_ms))
+        # The client encrypts the input key ("wraps") without waiting for busy providers. If their wait counted here, a
+        # client that has exited would leave its credits reserved that long.
+        keys_ms = timeouts.transfer_ms if state.terms.is_joint else compute_transfer_only_ms(timeouts)
+        return Millis(state.escrow_ms + keys_ms)
     if state.stage == "round":
         return _compute_round_deadline(state)
     if state.stage == "delivering" and state.settlement and any(is_large(slot.opening) for slot in state.current.slots):
@@ -102,9 +109,9 @@ def phase_deadline(state: JobState) -> Millis:
 def _compute_round_deadline(state: JobState) -> Millis:
     """Return when the job's current round times out, in Unix milliseconds on the node's clock.
 
-    Until every provider has started, the transfer timeout counts from the last assignment. Then the run timeout counts
-    from the last start. With a long transfer timeout, the providers that have started may finish their runs even after
-    it expires, if they are enough for a result. A provider that is away is awaited like one that has not started.
+    Until every provider has started, wait and transfer count from the last assignment. Then the run timeout counts
+    from the last start. If the job allows a wait, the providers that have started may finish their runs even after
+    it has ended, if they are enough for a result. A provider that is away is awaited like one that has not started.
     """
     timeouts = state.value.core.timeouts
     live = state.current.live
@@ -117,7 +124,7 @@ def _compute_round_deadline(state: JobState) -> Millis:
         # In a job on secret shares, a dishonest member can commit and then stall the last member's handshake. That
         # member's own timeout starts only once it has its input, so also count from when the others committed.
         return Millis(max(*waiting, state.current.enough_ms) + timeouts.transfer_ms)
-    transfer_end_ms = max(waiting) + timeouts.transfer_ms
+    transfer_end_ms = max(waiting) + timeouts.until_start_ms
     if keeps_waiting_members(timeouts) and len(starts) >= method_of(state.terms.proof).needed(state.current.width):
         transfer_end_ms = max(transfer_end_ms, run_end_ms)
     if any(slot.away_ms for slot in live):
@@ -128,7 +135,7 @@ def _compute_round_deadline(state: JobState) -> Millis:
 
 
 def is_wait_ending(state: JobState, slot: Slot, now: Millis) -> bool:
-    """Return whether the provider in `slot` has used most of a long transfer timeout without starting.
+    """Return whether the provider in `slot` has used most of the job's wait without starting.
 
     At that point a provider whose memory or storage is still full refuses the job. Such a refusal is caused by load, so
     the caller assigns no substitute. `now` is the node's time in Unix milliseconds.
@@ -249,7 +256,8 @@ def describe_awaited(state: JobState) -> str:
     if state.stage == "round" and (away := [slot for slot in live if slot.away_ms]):
         return f"{_name_providers(state, away)} to come back online; fix: submit the job again"
     if state.stage == "round" and (unstarted := [slot for slot in live if not slot.started_ms]):
-        return f"{_name_providers(state, unstarted)} to fetch its input, get a free slot and start the program"
+        awaited = f"{_name_providers(state, unstarted)} to fetch its input, get a free slot and start the program"
+        return f"{awaited}; fix: {WAIT_FIX}" if state.value.core.timeouts.wait_ms else awaited
     if state.stage == "round":
         return f"{_name_providers(state, [slot for slot in live if not slot.commit])} to finish running it"
     if state.stage == "opening":

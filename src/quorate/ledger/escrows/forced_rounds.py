@@ -6,7 +6,7 @@
 A member posts its assignment and commitment (the hash of its claim), and the RoundClose if it has one. All other
 members may commit until the window ends. If a member or the requester's node posts a RoundClose in this window, it
 fixes whose claims count. The commit window lasts `windows.commit_ms`. Without a RoundClose, it also lasts until the
-round's transfer and run timeouts have passed, so that one member cannot end a job that others still run. Openings are
+round's wait, transfer and run have timed out, so that one member cannot end a job that others still run. Openings are
 accepted only after all commitments, so nobody can copy a vote. A member that posted its commitment itself loses its
 bond if it does not open before the end of the reveal window.
 

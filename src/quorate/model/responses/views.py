@@ -385,7 +385,7 @@ class Risk(msgspec.Struct, frozen=True):
     """Sentences on how busy or absent providers can raise the odds of a wrong result. Empty if they cannot."""
     worst_wrong_ppb: Small | None = None
     """The odds of a wrong result if every substitute and further round helps the colluders. None if the job is not
-    decided by a draw and a vote, or if the node is older than release 0.6.2."""
+    decided by a draw and a vote, or if the node is older than release 0.7.0."""
     thin_operators: Small = 0
     """Two thirds of the operators, or as many as a round needs. A batch waits while fewer are online."""
     thin_wrong_ppb: Small | None = None

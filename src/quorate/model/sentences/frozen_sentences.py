@@ -1,6 +1,6 @@
 """The exact sentences in receipts, verdicts and logs, which verification compares character by character.
 
-This table serves protocols 9 to 13; the sentences about a handover were added in protocol 11. Never change an entry:
+This table serves protocols 9 to 14; the sentences about a handover were added in protocol 11. Never change an entry:
 every receipt that has it would become invalid. To display different wording, use `model/sentences/sentence_wording.py`.
 `scripts/sdk_types.py` copies this table into the SDKs.
 """

@@ -25,6 +25,7 @@ from quorate.jobs.requester.enclave_challenges import require_evidence
 from quorate.jobs.requester.state import CancelAsked, JobState, Wrap, Wrapped, note
 from quorate.jobs.requester.unfinished_cost import estimate_cancelled_cost, estimate_failed_cost
 from quorate.market.placement import require_here
+from quorate.market.slot_waits import require_wait_protocol
 from quorate.model.enclave import EvidenceOrder, GatheredEvidence
 from quorate.model.job import Job, JobCore
 from quorate.model.job_listing import JobFilter, checked_name
@@ -151,6 +152,8 @@ class JobHandler:
         if job.core.node != self.node_id:
             raise InvalidField("the job was created for another node", field="node", limit=self.node_id.hex()[:16])
         admit(job, self.genesis, self._node.ports.clock.now_ms())
+        if job.core.timeouts.wait_ms:
+            require_wait_protocol(self._node.members.protocol)
         self._require_supported(job.core)
         return job
 

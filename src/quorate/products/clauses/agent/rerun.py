@@ -223,8 +223,10 @@ def _copy_terms(draft: Draft, first: JobCore) -> Draft:
         )
         raise RerunDiffers(message, field="runtime", fix="use the version that ran the case")
     terms = {name: getattr(first, name) for name in _SAME}
-    # Use the current transfer timeout. An earlier release's is so short that busy members would be replaced.
-    terms["timeouts"] = msgspec.structs.replace(first.timeouts, transfer_ms=same.timeouts.transfer_ms)
+    # Use the current wait and transfer timeout. An earlier release's are so short that busy members would be replaced.
+    terms["timeouts"] = msgspec.structs.replace(
+        first.timeouts, transfer_ms=same.timeouts.transfer_ms, wait_ms=same.timeouts.wait_ms
+    )
     return replace(same, program=first.program, choices=(), left_open=frozenset(), usual_proof=None, **terms)
 
 
