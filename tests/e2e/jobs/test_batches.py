@@ -7,19 +7,25 @@ import json
 import os
 import shlex
 import signal
+import subprocess
+import sys
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 from tests.e2e.jobs.test_each import SHOW
-from tests.support.networks.network import Network, running, until
-from tests.support.programs.runtimes import runtimes_visible
+from tests.support.commands import is_refused
+from tests.support.networks.network import QUICK_REFUNDS, Network, running, until
+from tests.support.programs.native import native_visible
 from tests.support.programs.scripts import write
 from tests.support.terminal import cli_for
 
 from quorate import errors
 from quorate.api.error_codes import exit_code
-from quorate.client.batches.records import find_batch, list_batches
+from quorate.client.batches import batch_process
+from quorate.client.batches.records import Batch, find_batch, list_batches
+from quorate.client.each import file_drafts
 
 pytestmark = pytest.mark.slow
 
@@ -28,7 +34,7 @@ UPPER = "import sys\ntext = open(sys.argv[1]).read()\nprint(text.upper())\nsys.e
 
 @pytest.fixture(scope="module")
 def network() -> Iterator[Network]:
-    with runtimes_visible("python-small"), running(4) as started:
+    with native_visible("python-small"), running(4, users=2, windows=QUICK_REFUNDS) as started:
         yield started
 
 
@@ -51,9 +57,9 @@ def typed(network, capfd, monkeypatch, tmp_path):
         cli("cancel", batch.id)
 
 
-def list_feeders(batch: str) -> list[int]:
+def list_feeders(batch: Batch) -> list[int]:
     """Return the ids of the processes that this test's commands have started for the batch."""
-    folder, found = bytes(find_batch(batch).folder), []
+    folder, found = bytes(batch.folder), []
     for path in Path("/proc").glob("[0-9]*/cmdline"):
         with contextlib.suppress(OSError):
             if folder in path.read_bytes().split(b"\0"):
@@ -61,7 +67,7 @@ def list_feeders(batch: str) -> list[int]:
     return found
 
 
-def kill_feeder(batch: str) -> None:
+def kill_feeder(batch: Batch) -> None:
     feeders = list_feeders(batch)
     os.killpg(os.getpgid(feeders[0]), signal.SIGKILL)
     until(lambda: not list_feeders(batch), 10)
@@ -98,10 +104,12 @@ def test_a_batch_whose_feeder_is_killed_goes_on_and_pays_for_each_run_once(typed
     batch = typed(command)["batch"]
     assert typed(command)["batch"] == batch
     assert "other files or options" in typed(command.replace("--json", "--budget 9000000"), errors.WorldError)
-    kill_feeder(batch)
+    kill_feeder(find_batch(batch))
+    other = command.replace("upper.py", "upper.py {} other")
+    assert f"batch {batch} is writing its results" in typed(other.replace("--json", ""), errors.WorldError)
     assert "whose background process had ended" in typed(f"status {batch}")
-    until(lambda: len(list_feeders(batch)) == 2, 30)
-    worker = next(pid for pid in list_feeders(batch) if os.getpgid(pid) != pid)
+    until(lambda: len(list_feeders(find_batch(batch))) == 2, 30)
+    worker = next(pid for pid in list_feeders(find_batch(batch)) if os.getpgid(pid) != pid)
     os.kill(worker, signal.SIGKILL)  # its parent starts it again
     until(lambda: find_batch(batch).read_progress().is_over, 240, 0.2)
     assert typed(f"result {batch} --json")["done"] == 14
@@ -120,18 +128,160 @@ def test_a_batch_stops_if_its_script_is_edited(typed):
     assert {path.read_text()[:6] for path in Path("elements").glob("*/printed-output.txt")} == {"NUMBER"}
 
 
-def test_a_budget_that_ends_halfway_stops_the_batch_and_a_higher_one_continues_it(typed):
+def test_a_budget_that_ends_halfway_stops_the_batch_and_a_higher_one_continues_it(typed, client):
     write({f"in/{number}.txt": f"number {number}" for number in range(6)} | {"upper.py": UPPER, "one.txt": "one"})
     price = typed("run --json --away --each one.txt --out probe --runtime python-small upper.py")["paid_micro"]
-    command = "submit --json --each 'in/*.txt' --runtime python-small --budget {} upper.py"
+    command = "submit --json --each 'in/*.txt' --runtime python-small --name halfway --budget {} upper.py"
+    before_micro = client.account().balance_micro
     batch = typed(command.format(4 * price))["batch"]
     until(lambda: find_batch(batch).read_progress().is_over, 120, 0.2)
     stopped = typed(f"status {batch} --json")
     assert (stopped["state"], stopped["error"]["kind"]) == ("stopped", "UnaffordableJob")
     assert 0 < stopped["done"] < 6
+    assert not stopped["failed"], "no run is started with too little fuel"
     assert stopped["paid_micro"] <= 4 * price
     assert typed(command.format(1000 * price))["batch"] == batch
-    assert typed(f"status {batch} --watch --json")["done"] == 6
+    ended = typed(f"status {batch} --watch --json")
+    assert (ended["done"], count_jobs(client, "halfway")) == (6, 6)
+    assert ended["paid_micro"] == before_micro - client.account().balance_micro
+
+
+def test_a_balance_that_ends_halfway_stops_the_batch_before_a_run_lacks_fuel(typed, network, client):
+    write({f"in/{number}.txt": f"number {number}" for number in range(8)} | {"one.txt": "one"})
+    write({"count.py": "print(sum(range(2_000_000)))\n"})
+    price = typed("run --json --away --each one.txt --out probe --runtime python-small count.py")["paid_micro"]
+    lender = network.client("client-2")
+    saved_micro = client.account().balance_micro - 7 * price
+    client.send(saved_micro, lender.parties.requester.hex())
+    try:
+        batch = typed("submit --json --each 'in/*.txt' --runtime python-small count.py")["batch"]
+        assert "your balance does not cover" in typed(f"status {batch} --watch", errors.UnaffordableJob)
+    finally:
+        lender.send(saved_micro, client.parties.requester.hex())
+    stopped = find_batch(batch).read_progress()
+    assert 0 < stopped.done < 8
+    assert not stopped.failed
+
+
+def test_a_native_script_with_a_limit_of_hours_gets_one_job_for_each_file(typed, client):
+    write({f"sets/{number}.csv": f"x\n{number}\n" for number in range(2)} | {"fit.py": UPPER})
+    printed = typed("submit --each 'sets/*.csv' --away --hours 2 fit.py")
+    batch = find_batch(printed.split()[0])
+    assert f"started  batch {batch.id}: 2 runs, at most " in printed
+    assert typed(f"status {batch.id} --watch").endswith("2 done\n")
+    assert Path("elements/1/printed-output.txt").read_text() == "X\n1\n\n"
+    assert [view.elements for view in client.wait_all([run.job for run in batch.list_runs()])] == [1, 1]
+
+
+def test_an_array_of_runs_that_turn_out_long_has_fuel_for_about_a_minute(typed, client):
+    """The largest files go first. Their runs are short, so the endless runs of the small files are packed."""
+    write({f"in/{number}.txt": "short" if number < 5 else "~" for number in range(69)})
+    batch = find_batch(typed("submit --json --each 'in/*.txt' --hours 2 show.wat")["batch"])
+    job = until(lambda: next((run.job for run in batch.list_runs() if run.element and run.job), None), 120, 0.1)
+    assert client.status(job).price_max_micro < batch.read_order().run_most_micro / 100
+
+
+def test_a_million_files_are_refused_at_once(typed, network):
+    write({f"files/{number}": "" for number in range(1000)})
+    Path("in").mkdir()
+    for number in range(1000):
+        Path(f"in/{number}").symlink_to("../files")
+    before = len(list_batches(network.home))
+    began_s = time.process_time()
+    assert "100,000 files" in typed("submit --each 'in/*/*' show.wat", errors.TooLarge)
+    assert time.process_time() - began_s < 10
+    assert len(list_batches(network.home)) == before
+
+
+def test_a_pattern_that_matches_files_twice_leaves_none_out(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(file_drafts, "FILES_MAX", 3)
+    names = [f"in/{number}/data.txt" for number in range(3)]
+    write(dict.fromkeys(names, ""))
+    assert [file.name for file in file_drafts.find_files("**/**/**/data.txt", Path("elements"))] == names
+    write({"in/3/data.txt": ""})
+    with pytest.raises(errors.TooLarge):
+        file_drafts.find_files("**/**/**/data.txt", Path("elements"))
+
+
+def test_two_commands_at_once_start_one_batch(typed, network, client):
+    write({f"in/{number}.txt": f"number {number}" for number in range(3)})
+    command = [sys.executable, "-m", "quorate", *shlex.split("submit --each 'in/*.txt' --name twice show.wat")]
+    environment = os.environ | {"QUORATE_HOME": str(network.home)}
+    both = [subprocess.Popen(command, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE) for _ in "ab"]
+    (batch,) = {process.communicate()[0].decode().strip() for process in both}
+    assert [process.returncode for process in both] == [0, 0]
+    assert typed(f"status {batch} --watch --json")["done"] == 3
+    assert sum(view.elements for view in client.list(text="twice")) == 3
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount a small disk")
+def test_a_batch_waits_while_a_disk_is_full(typed, network, client):
+    """The directory `results` and the directory of the batches are small disks, which only these commands see."""
+    write({f"in/{number}.txt": f"number {number}" for number in range(3)})
+    batches = network.home / "client" / "batches"
+    batches.mkdir(exist_ok=True)
+    Path("results").mkdir()
+    mounts = "".join(f"mount -t tmpfs -o size=4m none {folder} && " for folder in ("results", batches))
+    mount = ("unshare", "--mount", "sh", "-c", f"{mounts}echo && cat")
+    with subprocess.Popen(mount, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
+        assert holder.stdout.readline()
+        inside = ("nsenter", f"--target={holder.pid}", "--mount", "--wd", sys.executable, "-m", "quorate")
+        results_filler = Path(f"/proc/{holder.pid}/cwd/results/filler")
+        batches_filler = Path(f"/proc/{holder.pid}/root{batches}/filler")
+
+        def run(line: str) -> subprocess.CompletedProcess[str]:
+            command = (*inside, "--home", str(network.home), *shlex.split(line))
+            return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True)
+
+        submit = "submit --each 'in/*.txt' --out results --name full show.wat"
+        fill(results_filler)
+        fill(batches_filler)
+        is_refused(run(submit), "DiskFull", "fix: free some space")
+        batches_filler.unlink()
+        batch = run(submit).stdout.strip()
+        try:
+            until(lambda: "waiting for free disk space: " in run(f"status {batch}").stdout, 60, 1)
+            fill(batches_filler)
+            results_filler.unlink()
+            assert f"waiting for free space on the disk of {batches}" in run(f"status {batch}").stdout
+            batches_filler.unlink()
+            assert run(f"status {batch} --watch").stdout.endswith("3 done\n")
+        finally:
+            run(f"cancel {batch}")
+        assert (results_filler.parent / "elements/2/printed-output.txt").read_bytes()[:-8] == b"in/2.txt\0number 2"
+    assert sum(view.elements for view in client.list(text="full") if view.has_result) == 3
+
+
+def fill(path: Path) -> None:
+    with pytest.raises(OSError, match="No space left"):
+        path.write_bytes(bytes(8 << 20))
+
+
+def test_a_batch_waits_for_a_pool_that_has_disappeared(typed, network, client):
+    write({f"in/{number}.txt": f"number {number}" for number in range(12)})
+    before_micro = client.account().balance_micro
+    batch = find_batch(typed("submit --json --each 'in/*.txt' --output-kib 65536 --name gone show.wat")["batch"])
+    for name in network.providers:
+        network.kill(name)
+    try:
+        until(lambda: "operators are online" in batch.read_progress().waits_for, 120, 0.2)
+        assert "; waiting for providers: only " in typed(f"status {batch.id}")
+    finally:
+        for name in network.providers:
+            network.respawn(name)
+    ended = typed(f"status {batch.id} --watch --json")
+    assert (ended["done"], count_jobs(client, "gone")) == (12, 12)
+    assert ended["paid_micro"] == before_micro - client.account().balance_micro
+
+
+def test_a_cancel_that_was_interrupted_leaves_a_clear_state(typed):
+    write({"in/endless.txt": "~"})
+    batch = typed("submit --json --each 'in/*.txt' show.wat")["batch"]
+    with batch_process.stop_feeder(find_batch(batch)):
+        pass
+    assert f"run quorate cancel {batch} again" in typed(f"status {batch} --watch", errors.WorldError)
+    assert typed(f"cancel {batch} --json")["state"] == "cancelled"
 
 
 def test_cancel_takes_a_batch_several_ids_and_filters(typed, client):
@@ -142,10 +292,10 @@ def test_cancel_takes_a_batch_several_ids_and_filters(typed, client):
         typed(f"submit --json --name single{number} --file in/0.txt show.wat in/0.txt")["job"] for number in range(3)
     ]
     typed(f"cancel {batch} ffffffffffff", errors.UnknownJob)
-    assert list_feeders(batch), "a mistyped id cancels nothing"
+    assert list_feeders(find_batch(batch)), "a mistyped id cancels nothing"
     cancelled = typed(f"cancel {batch} {jobs[0]} --json")
     assert [one["state"] for one in (*cancelled["batches"], *cancelled["jobs"])] == ["cancelled"] * 2
-    assert not list_feeders(batch)
+    assert not list_feeders(find_batch(batch))
     assert not client.list(state="open", text="endless")
     assert "cancelled 2 jobs" in typed("cancel --text single")
     typed(f"result {batch}", errors.JobCancelled)

@@ -15,7 +15,16 @@ from quorate import errors
 from quorate.api.error_codes import exit_code
 from quorate.cli.terminal import foreground, render
 from quorate.client.batches import batch_process
-from quorate.client.batches.records import UNDER_WAY, Batch, BatchProgress, BatchRun, RunState, find_batch, list_batches
+from quorate.client.batches.records import (
+    ESTIMATE_RUNS_MIN,
+    UNDER_WAY,
+    Batch,
+    BatchProgress,
+    BatchRun,
+    RunState,
+    find_batch,
+    list_batches,
+)
 from quorate.client.wall_clock import now_ms
 from quorate.files.file_formatting import some
 from quorate.market.amount_formatting import in_credits
@@ -88,9 +97,18 @@ def show_status(batch: Batch, *, watch: bool, is_json: bool) -> int:
     render.say(f"runs: {describe_progress(progress)}")
     if progress.error:
         render.say(f"error: {render.printable(str(progress.error.rebuild()))}")
-    render.say(f"paid: {in_credits(progress.paid_micro)}, of at most {in_credits(progress.most_micro, rough=True)}")
+    render.say(f"paid: {_describe_payments(progress)}")
     render.say(f"results: {render.printable(progress.directory)}")
     return 0
+
+
+def _describe_payments(progress: BatchProgress) -> str:
+    """Return the cost so far. The highest price assumes that each run uses all of its limits, so add an estimate."""
+    line = f"{in_credits(progress.paid_micro)}, of at most {in_credits(progress.most_micro, rough=True)}"
+    ended = progress.done + progress.failed
+    if progress.paid_micro and ESTIMATE_RUNS_MIN <= ended < progress.runs:
+        line += f"; all runs would cost about {in_credits(progress.paid_micro * progress.runs // ended, rough=True)}"
+    return line
 
 
 def _watch(batch: Batch, *, is_json: bool) -> BatchProgress:

@@ -62,13 +62,23 @@ def _feed(batch: Batch) -> None:
         try:
             order = batch.read_order()
             drafts = drafts or _redraft(batch, order)
-            with open_results(drafts, Path(order.out) if order.out else None) as results, connect() as compute:
+            with connect() as compute, open_results(drafts, Path(order.out) if order.out else None) as results:
                 BatchRuns(drafts, results, batch).feed(compute, partial(batch_process.is_wanted, batch))
             return
+        except errors.DiskFull as error:  # its fix is for a command that has ended
+            _pause(batch, f"free disk space: {error.message}")
         except PASSING_ERRORS as error:
-            with contextlib.suppress(errors.WorldError):  # the disk may be full
-                batch.update_activity(state="running", waits_for=f"this problem to pass: {error}")
-            time.sleep(RETRY_S)
+            _pause(batch, f"this problem to pass: {error}")
+        except OSError as error:
+            if error.errno not in errors.DISK_FULL_CODES:
+                raise
+            _pause(batch, f"free disk space: {error}")
+
+
+def _pause(batch: Batch, waits_for: str) -> None:
+    with contextlib.suppress(errors.WorldError):  # the disk may be full
+        batch.update_activity(state="running", waits_for=waits_for)
+    time.sleep(RETRY_S)
 
 
 def _work(batch: Batch) -> None:

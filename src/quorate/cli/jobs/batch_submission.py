@@ -20,7 +20,15 @@ from quorate.cli.options.job_options import JobOptions
 from quorate.cli.options.option_checks import list_typed
 from quorate.cli.terminal import foreground, render
 from quorate.client.batches import batch_process
-from quorate.client.batches.records import ID_CHARACTERS, Batch, BatchOrder, BatchRun, open_batch
+from quorate.client.batches.records import (
+    ID_CHARACTERS,
+    UNDER_WAY,
+    Batch,
+    BatchOrder,
+    BatchRun,
+    list_batches,
+    open_batch,
+)
 from quorate.client.batches.terms import compute_most_micro, read_vote_terms
 from quorate.client.blocking import connect
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, Fitted
@@ -37,6 +45,7 @@ from quorate.verify.collusion_odds import repeat_ppb
 
 COLLUDERS_PER_MILLE = 200
 ODDS_UNKNOWN = "your node is too old to include absent providers and fresh draws in these odds"
+LOW_BALANCE = "your balance is below the highest price of one run, so one job runs at a time, with less fuel"
 
 
 def submit_batch(words: Sequence[str], options: JobOptions, wanted: BatchOptions, output: OutputOptions) -> int:
@@ -52,12 +61,12 @@ def submit_batch(words: Sequence[str], options: JobOptions, wanted: BatchOptions
     with batch_process.try_lock(batch, lambda: not batch.exists() or batch.read_progress().is_over) as lock:
         if lock is None:
             return _report_running(batch, drafts, options, wanted, output)
+        _require_own_directory(batch, results)
         with open_results(drafts, out) as saved:
             missing = saved.list_missing(is_forced=wanted.force)
         runs = _plan_runs(batch, drafts, set(missing), is_forced=wanted.force)
         paid_micro = sum(batch.read_payments().values()) if batch.exists() else 0
         most_micro = options.budget or paid_micro + len(missing) * compute_most_micro(fitted.quote)
-        risk = fitted.quote.risk
         order = BatchOrder(
             name=drafts.template.name,
             directory=os.getcwd(),
@@ -69,12 +78,10 @@ def submit_batch(words: Sequence[str], options: JobOptions, wanted: BatchOptions
             **read_vote_terms(fitted),
             has_budget=options.budget is not None,
             most_micro=most_micro,
+            run_most_micro=compute_most_micro(fitted.quote),
         )
         if not output.json:
-            usual = dataclasses.replace(fitted.draft, hold="usual", budget_micro=MicroCredits(BUDGET_DEFAULT_MICRO))
-            run_summary.announce(usual, fitted.quote)
-            if risk and (line := _describe_odds(risk)):
-                render.note_field("odds", line)
+            _announce(fitted)
         batch.begin(order, runs)
         (batch.folder / batch_process.CANCEL_FILE).unlink(missing_ok=True)
         foreground.on_interruption(f"interrupted; batch {batch.id} goes on, and quorate cancel {batch.id} stops it")
@@ -83,6 +90,28 @@ def submit_batch(words: Sequence[str], options: JobOptions, wanted: BatchOptions
     count = render.plural(len(missing), "run") + (f" of {len(runs):,}" if len(missing) < len(runs) else "")
     line = f"batch {batch.id}: {count}, at most {in_credits(most_micro, rough=True)}; you can close this terminal"
     return _report(batch, "started", line, output)
+
+
+def _require_own_directory(batch: Batch, results: Path) -> None:
+    """Raise WorldError if another batch will write to `results`. A dead or waiting feeder holds no lock on them."""
+    for other in list_batches():
+        is_active = other.id != batch.id and other.read_activity().state in UNDER_WAY
+        if is_active and os.path.realpath(other.read_order().results) == os.path.realpath(results):
+            fix = f"wait until it ends, run quorate cancel {other.id}, or pass --out another directory"
+            raise errors.WorldError(f"batch {other.id} is writing its results to {results}/", field="out", fix=fix)
+
+
+def _announce(fitted: Fitted) -> None:
+    """Print who can read the files, what one run can cost, and the odds of a wrong result."""
+    usual = dataclasses.replace(fitted.draft, hold="usual", budget_micro=MicroCredits(BUDGET_DEFAULT_MICRO))
+    run_summary.announce(usual, fitted.quote)
+    if not run_summary.limit_matters(usual):
+        most = in_credits(compute_most_micro(fitted.quote), rough=True)
+        render.note_field("price", f"a run pays for the work that it does, and at most {most} at its limits")
+    if fitted.draft.hold == "shrunk":
+        render.note_field("note", LOW_BALANCE)
+    if fitted.quote.risk and (line := _describe_odds(fitted.quote.risk)):
+        render.note_field("odds", line)
 
 
 def _fit_largest(drafts: FileDrafts, colluders_per_mille: int) -> Fitted:

@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable, Iterator
 from typing import IO
 
-from quorate.client.batches.records import UNDER_WAY, Batch, BatchProgress
+from quorate.client.batches.records import UNDER_WAY, Batch, BatchProgress, StoredError
 from quorate.client.blocking import Quorate, connect
 from quorate.client.keys.keyring import keyring_of
 from quorate.errors import UnknownJob, WorldError
@@ -81,7 +81,12 @@ def resume(batch: Batch) -> bool:
     if batch.read_activity().state not in UNDER_WAY:
         return False
     with try_lock(batch) as lock:
-        if lock is None or not is_wanted(batch) or batch.read_activity().state not in UNDER_WAY:
+        if lock is None or batch.read_activity().state not in UNDER_WAY:
+            return False
+        if not is_wanted(batch):  # `cancel` has ended the feeder, and was then interrupted or could not reach the node
+            fix = f"run quorate cancel {batch.id} again"
+            error = WorldError("the batch was stopped, but its jobs were not cancelled", field="job", fix=fix)
+            batch.update_activity(state="stopped", waits_for="", error=StoredError.of(error))
             return False
         start_feeder(batch, lock)
         return True

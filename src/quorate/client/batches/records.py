@@ -21,9 +21,10 @@ from quorate import errors
 from quorate.api.error_codes import error_named, problem_of
 from quorate.client.keys.keyring import keyring_of
 from quorate.client.wall_clock import now_ms
-from quorate.files.private import make_private_folder
+from quorate.files.private import lack_of_room, make_private_folder
 from quorate.home.config import home_folder
 from quorate.model.demands import Proof
+from quorate.model.units import MIB
 
 ID_CHARACTERS = 8
 DATABASE = "batch.sqlite"
@@ -48,7 +49,8 @@ class BatchOrder(msgspec.Struct, frozen=True, kw_only=True):
     """The command of a batch, and the terms on which it was quoted.
 
     `words` are the program and its arguments, and `options` the job's options that were typed in `directory`. `results`
-    is where the runs' files are saved. All jobs together cost at most `most_micro`.
+    is where the runs' files are saved. All jobs together cost at most `most_micro`, and one job with the full limits
+    of a run at most `run_most_micro`, which is 0 if that is unknown.
     """
 
     name: str
@@ -63,6 +65,7 @@ class BatchOrder(msgspec.Struct, frozen=True, kw_only=True):
     operators_min: int
     has_budget: bool
     most_micro: int
+    run_most_micro: int = 0
 
 
 class StoredError(msgspec.Struct, frozen=True):
@@ -240,6 +243,9 @@ class Batch:
         ends_ms = None
         if activity.state == "running" and ended >= ESTIMATE_RUNS_MIN:
             ends_ms = now_ms() + (now_ms() - activity.submitted_ms) * (running + waiting) // ended
+        waits_for = activity.waits_for
+        if activity.state in UNDER_WAY and lack_of_room(self.folder, MIB):  # the feeder cannot record this itself
+            waits_for = f"free space on the disk of {self.folder}"
         return BatchProgress(
             batch=self.id,
             name=order.name,
@@ -254,7 +260,7 @@ class Batch:
             submitted_ms=activity.submitted_ms,
             ends_ms=ends_ms,
             directory=order.results,
-            waits_for=activity.waits_for,
+            waits_for=waits_for,
             error=activity.error,
             notes=activity.notes,
         )

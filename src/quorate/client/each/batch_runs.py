@@ -6,6 +6,9 @@ from collections import defaultdict, deque
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from itertools import islice
+from pathlib import Path
+
+import msgspec
 
 from quorate import errors
 from quorate.client.batches.records import Batch, BatchRun, RunState, StoredError
@@ -14,15 +17,20 @@ from quorate.client.blocking import Quorate
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted
 from quorate.client.each.file_results import Ending
-from quorate.client.each.file_runs import FileRuns, RunDrafts, RunResults, StartedFiles
+from quorate.client.each.file_runs import ARRAY_FUEL, FileRuns, RunDrafts, RunResults, StartedFiles
 from quorate.client.functions.pacer import Pacer
 from quorate.client.functions.part_window import Part
 from quorate.client.keys.keyring import keyring_of
-from quorate.home.config import home_folder
+from quorate.files.private import sync_descriptor, sync_folder, world_error
 from quorate.model.units import MicroCredits
 
 NOTES_MAX = 20
 FEW_CREDITS = "credits: your balance covers only one job at a time"
+ARRAY_FUEL_MAX = 8 * ARRAY_FUEL
+"""Runs share a job because earlier ones were short. If they are long after all, this limit ends the job within about a
+minute, and each gets its own job with its full limits."""
+SHARE_MARGIN = 2
+"""A share of the budget that is this multiple of a job's highest price leaves its fuel as it is."""
 
 
 class BatchRuns(FileRuns):
@@ -41,15 +49,17 @@ class BatchRuns(FileRuns):
         self._next_micro = 0
         """The most that the job which was quoted last can cost."""
         self._is_short_of_credits = False
+        self._has_seen_providers = False
+        self._is_wanted: Callable[[], bool] = lambda: True
         self._begun: set[str] = set()
         self._noted.update(batch.read_activity().notes)
         self.ended_calls = batch.read_progress().done
 
     def feed(self, compute: Quorate, is_wanted: Callable[[], bool]) -> None:
         """Submit and collect jobs until all runs have ended, the batch has to stop, or `is_wanted` returns False."""
-        self._observe_providers(compute)
+        self._is_wanted = is_wanted
         self._restore(compute)
-        self._batch.update_activity(state="running", waits_for="")
+        self._batch.update_activity(state="running")
         while not self.is_over:
             if not is_wanted():
                 return
@@ -60,7 +70,7 @@ class BatchRuns(FileRuns):
             self.jobs.clear()
             notes = tuple(sorted(self._noted)[:NOTES_MAX])
             self._batch.update_activity(waits_for=self._describe_wait(), notes=notes)
-        if self._stopped_by and self._batch.read_progress().waiting:
+        if self._stopped_by and self._batch.list_runs(("waiting", "running"), limit=1):
             self._batch.update_activity(state="stopped", waits_for="", error=StoredError.of(self._stopped_by))
         else:
             self._batch.update_activity(state="ended", waits_for="")
@@ -80,7 +90,7 @@ class BatchRuns(FileRuns):
         for run in self._batch.list_runs(("waiting", "running")):
             by_key[run.key].append(run)
         unsent = by_key.pop("", [])
-        keyring = keyring_of(home_folder())
+        keyring = keyring_of(self._batch.home)
         for key, runs in by_key.items():
             job = keyring.job_under(key)
             try:
@@ -101,6 +111,9 @@ class BatchRuns(FileRuns):
     def _prepare(self, places: Sequence[int]) -> Draft:
         """Return the draft with the quoted vote, so that a pool that has shrunk does not get a weaker one."""
         draft = self._drafts.draft(places)
+        if len(places) > 1 and "fuel" in draft.left_open:
+            fuel = min(draft.limits.fuel, ARRAY_FUEL_MAX // len(places))
+            draft = replace(draft, limits=msgspec.structs.replace(draft.limits, fuel=fuel))
         return replace(draft, proof=self._order.proof, left_open=draft.left_open - {"proof"}, is_placed=True)
 
     def _fit(self, compute: Quorate, places: Sequence[int]) -> Fitted:
@@ -111,7 +124,26 @@ class BatchRuns(FileRuns):
         if self._sum_bound_micro() + self._next_micro > self._order.most_micro:
             message = "the next job could take the batch above its highest price"
             raise errors.UnaffordableJob(message, field="budget", fix="submit it again with a higher --budget")
+        if len(places) == 1:
+            self._require_enough_fuel(fitted)
         return fitted
+
+    def _require_enough_fuel(self, fitted: Fitted) -> None:
+        """Raise UnaffordableJob if the money that is left buys less fuel than an earlier job has used. Such a job would
+        probably be paid for, and fail."""
+        if "fuel" not in fitted.draft.left_open or fitted.quote.most_micro >= self._dearest_micro:
+            return
+        if self._is_short_of_credits:
+            fix = "add credits to your account, and submit the batch again"
+            raise errors.UnaffordableJob("your balance does not cover the next run", field="balance", fix=fix)
+        if self._budget_micro is not None and fitted.draft.budget_micro < self._find_least_share_micro():
+            fix = "submit it again with a higher --budget"
+            raise errors.UnaffordableJob("the rest of the budget does not cover the next run", field="budget", fix=fix)
+
+    def _find_least_share_micro(self) -> int:
+        """Return no more than a job can use, so that long runs need not wait for each other to learn their price."""
+        share_micro = super()._find_least_share_micro()
+        return min(share_micro, SHARE_MARGIN * self._order.run_most_micro or share_micro)
 
     def _sum_bound_micro(self) -> int:
         return self._spent_micro + sum(one.draft.budget_micro for one in self.running)
@@ -120,6 +152,11 @@ class BatchRuns(FileRuns):
         self._batch.record_key(places, key, self._waiting[0].retries)
 
     def _start(self, compute: Quorate) -> StartedFiles | None:
+        if not self._is_wanted():
+            return None
+        if not self._has_seen_providers:  # not earlier, because a node that has just started knows no provider
+            self._observe_providers(compute)
+            self._has_seen_providers = True
         started = super()._start(compute)
         if started is None:
             return None
@@ -133,13 +170,36 @@ class BatchRuns(FileRuns):
         # The price is recorded by now. Until the runs are too, a new process would only fetch their results again.
         lost = islice(reversed(self.lost.items()), len(self.lost) - lost_before)
         endings = self._results.endings | {place: Ending(None, error) for place, error in lost}
-        self._batch.record_states((place, _find_state(end), started.job, end.error) for place, end in endings.items())
+        self._sync_saved_files()
+        self._batch.record_states(
+            (place, _find_state(end), started.job, end.error if end else None)
+            for place, end in (dict.fromkeys(started.part.places) | endings).items()
+        )
         unsaved = (file for file in self._results.saved if file.how in ("withheld", "beside"))
         for file in islice(unsaved, max(0, NOTES_MAX - len(self._noted))):
             self._noted.add(f"the result {file.path} of job {started.job[:12]} could not be saved at its own path")
         self._results.endings.clear()
         self._results.saved.clear()
         return True
+
+    def _sync_saved_files(self) -> None:
+        """Write the new results to the disk, or a power cut could leave empty files for runs that count as done."""
+        places = [file.place for file in self._results.saved if file.how != "withheld"]
+        out = Path(self._order.out or ".")
+        try:
+            for place in places:
+                with place.open("rb") as file:
+                    sync_descriptor(file.fileno())
+            for folder in {folder for place in places for folder in place.parents if folder.is_relative_to(out)}:
+                sync_folder(folder)
+        except FileNotFoundError:
+            pass  # the user has moved the results already
+        except OSError as error:
+            raise world_error(error, Path(self._order.results), "syncing") from None
+
+    def _failed(self, started: StartedFiles, error: errors.QuorateError) -> list[Part]:
+        """Count a failed array as a draw of each of its runs, because the printed odds allow only so many."""
+        return [part._replace(retries=started.part.retries + 1) for part in super()._failed(started, error)]
 
     def _redraw(self, started: StartedFiles) -> list[Part]:
         self._alone.update(started.part.places)
@@ -156,5 +216,8 @@ class BatchRuns(FileRuns):
         self._stopped_by = error
 
 
-def _find_state(ending: Ending) -> RunState:
+def _find_state(ending: Ending | None) -> RunState:
+    """Return the state of a run whose job has ended. Without an `ending`, it needs another job."""
+    if ending is None:
+        return "waiting"
     return "failed" if ending.error else "done"

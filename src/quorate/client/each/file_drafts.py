@@ -7,7 +7,6 @@ import hashlib
 import os
 from collections.abc import Callable, Sequence
 from dataclasses import replace
-from itertools import islice
 from pathlib import Path
 from typing import NamedTuple
 
@@ -45,18 +44,20 @@ class EachFile(NamedTuple):
 def find_files(pattern: str, results: Path) -> list[EachFile]:
     """Return the files that match, except those in the directory of the `results`. Raises a UserError."""
     earlier = os.path.abspath(results) + "/"
-    matches = filter(os.path.isfile, glob.iglob(pattern, recursive=True))
-    inputs = (os.path.relpath(name) for name in matches if not os.path.abspath(name).startswith(earlier))
-    names = sorted(set(islice(inputs, FILES_MAX + 1)))
-    if not names:
+    paths: set[str] = set()  # a pattern with several ** matches a file more than once
+    for path in map(os.path.abspath, filter(os.path.isfile, glob.iglob(pattern, recursive=True))):
+        if not path.startswith(earlier):
+            paths.add(path)
+        if len(paths) > FILES_MAX:
+            fix = "run it several times, with narrower patterns"
+            raise TooLarge(f"too many files match {pattern}", field="each", limit=f"{FILES_MAX:,} files", fix=fix)
+    if not paths:
         fix = "pass a pattern in quotes: 'data/*.csv'"
         if os.path.abspath(pattern).startswith(earlier):
             fix = f"pass --out another directory, because the results go to {results}/"
         raise UnreadableFile(f"no file matches {pattern}", field="each", fix=fix)
-    if len(names) > FILES_MAX:
-        fix = "run it several times, with narrower patterns"
-        raise TooLarge(f"too many files match {pattern}", field="each", limit=f"{FILES_MAX:,} files", fix=fix)
-    return describe_files(names)
+    here = os.getcwd()
+    return describe_files(sorted(os.path.relpath(path, here) for path in paths))
 
 
 def describe_files(names: Sequence[str]) -> list[EachFile]:

@@ -166,7 +166,9 @@ class PartWindow(ABC, Generic[_Started, _Runs]):
         else:
             self._progress.clear()
             again = self._accept(compute, started, runs)
-        if self._waiting or again or self.running[1:] or self._waits_for_payment:
+        if self.pacer:  # a batch stores the price for good, so an estimate will not do
+            self._add_price(started, compute.wait_settled(started.job).paid_micro)
+        elif self._waiting or again or self.running[1:] or self._waits_for_payment:
             self._add_price(started, _price(compute, started))
         self._waiting.extendleft(again)
         self.running.remove(started)
