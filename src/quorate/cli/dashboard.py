@@ -63,7 +63,7 @@ def check_port(port: int) -> None:
 
 
 async def _serve(port: int, output: OutputOptions) -> int:
-    """Serve the dashboard with the keys in the directory `USER`. A provider has none, so it gets its admin page."""
+    """Serve the dashboard with the keys in the directory `USER`. A provider has none, so it uses those of its node."""
     from quorate.client.client import aconnect
     from quorate.dashboard.app import dashboard_of
 

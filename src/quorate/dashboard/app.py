@@ -10,8 +10,9 @@ from starlette.types import ASGIApp
 from quorate.client.client import Client
 from quorate.dashboard.guarded_site import Site, build_app
 from quorate.dashboard.jinja_pages import html_of
+from quorate.dashboard.menu import Menu
 from quorate.dashboard.page import PageMaker, PageRequest
-from quorate.dashboard.pages import access, job, jobs, ledger, market, network, submit, team, verify
+from quorate.dashboard.pages import access, batches, job, jobs, ledger, market, network, submit, team, verify
 from quorate.dashboard.products import SECTIONS
 from quorate.dashboard.sign_in import BrowserSession
 from quorate.errors import NoNetwork, QuorateError, UnknownJob
@@ -26,6 +27,8 @@ PAGES: dict[str, PageMaker] = {
     "/jobs/{job}/receipt": job.save_receipt,
     "/jobs/{job}/proof": job.save_proof,
     "/jobs/{job}/copy/new": team.show_copy,
+    "/batches": batches.show_all,
+    "/batches/{batch}": batches.show,
     "/submit": submit.show,
     "/providers": market.providers,
     "/prices": market.prices,
@@ -60,7 +63,11 @@ BUTTONS: dict[str, PageMaker] = {
 }
 DOWNLOADS: list[PageMaker] = [job.save_result, job.save_log, job.save_receipt, job.save_proof]
 """The routes that need the session's cookie and also its *form key*, a secret that the page's script sends."""
-OPENING: dict[PageMaker, str] = dict.fromkeys((job.show, team.show_copy), "Opening the job")
+OPENING: dict[PageMaker, str] = {
+    job.show: "Opening the job",
+    team.show_copy: "Opening the job",
+    batches.show: "Opening the batch",
+}
 """Pages with private results, and the placeholder shown until the browser's script resends with the form key."""
 JOBS_KEPT = 32  # the size of the cache of opened jobs
 # the headline for each kind of error
@@ -77,14 +84,16 @@ for section in SECTIONS:
 
 
 def dashboard_of(client: Client, session: BrowserSession) -> ASGIApp:
+    menu = Menu(client)
     opened: FIFOCache[str, Any] = FIFOCache(JOBS_KEPT)
     site = Site(
-        build_request=lambda fields: PageRequest(client, fields, opened),
-        render=html_of,
+        build_request=lambda fields, has_form_key: PageRequest(client, fields, opened, has_form_key),
+        render=lambda page, section: html_of(page, section, menu=menu.list_tabs()),
         pages=PAGES,
         buttons=BUTTONS,
         opening=OPENING,
         downloads=DOWNLOADS,
         troubles=TROUBLES,
+        admit=menu.admit,
     )
     return build_app(site, session)

@@ -47,18 +47,20 @@ Handler = Callable[[R], Awaitable[PageAnswer]]
 class Site(Generic[R]):
     """The GET routes (`pages`) and POST routes (`buttons`) of one server, by path.
 
-    `build_request` turns a request's fields into a handler's argument. `render` takes a page and its menu entry.
+    `build_request` makes a handler's argument from a request's fields, and from whether it has the form key. `render`
+    takes a page and its *section*, the first part of its path. `admit` raises an error if a section cannot be served.
     `downloads` need the session's form key as well as its cookie. Without that key, a page in `opening` shows only the
     given placeholder, until its script resends the request with the key. `troubles` has the headline for each error.
     """
 
-    build_request: Callable[[Fields], R]
+    build_request: Callable[[Fields, bool], R]
     render: Callable[[Page, str], bytes]
     pages: Mapping[str, Handler[R]]
     buttons: Mapping[str, Handler[R]]
     opening: Mapping[Handler[R], str]
     downloads: Collection[Handler[R]] = ()
     troubles: Mapping[type[QuorateError], str] = field(default_factory=dict)
+    admit: Callable[[str], Awaitable[None]] | None = None
 
 
 def build_app(site: Site[R], session: BrowserSession) -> ASGIApp:
@@ -86,12 +88,14 @@ class _Guard(Generic[R]):
         is_form = request.method == "POST"
         form_key = request.headers.get("quorate-form", "" if is_form or handler in self._site.downloads else None)
         self._session.require(request.cookies.get(_cookie_name(request), ""), form_key)
+        if self._site.admit and not is_form:
+            await self._site.admit(_find_section(request))
         if form_key is None and handler in self._site.opening:
             return self._respond(request, Page("frame", Headline("busy", self._site.opening[handler])))
         try:
             given = await _read_form(request) if is_form else request.query_params.multi_items()
             fields = Fields([*given, *request.path_params.items()])
-            return self._respond(request, await handler(self._site.build_request(fields)))
+            return self._respond(request, await handler(self._site.build_request(fields, form_key is not None)))
         finally:
             await request.close()
 
@@ -113,8 +117,11 @@ class _Guard(Generic[R]):
         if isinstance(shown, Download):
             saved = {"content-disposition": f"attachment; filename*=UTF-8''{quote(shown.name, safe='')}"}
             return Response(shown.content, headers=HEADERS | saved, media_type="application/octet-stream")
-        section = request.scope["path"].split("/")[1] or "network"
-        return _text(request, self._site.render(shown, section), "text/html", status)
+        return _text(request, self._site.render(shown, _find_section(request)), "text/html", status)
+
+
+def _find_section(request: Request) -> str:
+    return request.scope["path"].split("/")[1] or "network"
 
 
 def _cookie_name(request: Request) -> str:

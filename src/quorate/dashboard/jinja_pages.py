@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from datetime import datetime
 from functools import partial
 from pathlib import Path
@@ -11,14 +12,12 @@ import jinja2
 from quorate.client.formatting import units
 from quorate.client.teams import team_formatting
 from quorate.dashboard import charts, job_labels, provider_labels
+from quorate.dashboard.menu import MENU, find_tab
 from quorate.dashboard.page import UNSEEN, Page, sentence
 from quorate.dashboard.products import SECTIONS
 from quorate.market.amount_formatting import in_credits
 
 _DIRECTORY = Path(__file__).with_name("templates")
-MENU = ["network", "jobs", "submit", "providers", "prices", "ledger", "verify", "access"]
-for added in SECTIONS:
-    MENU.insert(MENU.index(added.before), added.name)
 
 
 def _moment(time_ms: int, form: str = "%d %b %Y, %H:%M:%S") -> str:
@@ -58,7 +57,10 @@ def load_standalone_templates(directory: Path, command: str, menu: list[str]) ->
     return templates
 
 
-def html_of(page: Page, section: str = "", templates: jinja2.Environment = _templates) -> bytes:
-    """Render a page as HTML. `section` is the menu entry that the page belongs to."""
-    text = templates.get_template(f"{page.template}.html").render(page.facts, page=page, section=section)
+def html_of(
+    page: Page, section: str = "", templates: jinja2.Environment = _templates, menu: Sequence[str] = ()
+) -> bytes:
+    """Render a page as HTML. `section` is the first part of its path. Without a `menu`, all tabs are shown."""
+    frame = {"page": page, "section": find_tab(section), "menu": menu or templates.globals["menu"]}
+    text = templates.get_template(f"{page.template}.html").render(page.facts, **frame)
     return UNSEEN.sub(lambda found: ascii(found[0])[1:-1], text).encode()

@@ -10,8 +10,8 @@ from msgspec.structs import replace
 from quorate.client.client import Client
 from quorate.client.formatting.run_endings import limit_reached, more_time
 from quorate.client.formatting.units import duration, money, short
-from quorate.dashboard.page import Care, Headline, Tone, sentence
-from quorate.errors import StateConflict
+from quorate.dashboard.page import Care, Headline, PageRequest, Tone, sentence
+from quorate.errors import StateConflict, UnreadableFile
 from quorate.model.job import JobLimits
 from quorate.model.program import BYTECODE, CONTAINER, FUNCTION, NATIVE, PINNED_CONTAINER, RUNTIME
 from quorate.model.responses.monitoring_views import StepView, Timeline
@@ -56,6 +56,17 @@ def name(client: Client, job: JobView) -> str:
     if job.kind in (BYTECODE, FUNCTION):
         return f"{job.entry}()"
     return KINDS.get(job.kind) or f"job {short(job.job)}"
+
+
+def arguments(request: PageRequest, job: JobView) -> str:
+    """Return the arguments of a script that was submitted from this machine, if the request may read them."""
+    if not request.has_form_key:
+        return ""
+    try:
+        origin = request.client.origin_of(job.job)
+    except UnreadableFile:  # The job's own page reports the damaged record.
+        return ""
+    return origin.arguments if origin else ""
 
 
 def contract_name(client: Client, contract: str) -> str:

@@ -10,6 +10,7 @@ from typing import Any, Literal, NamedTuple, TypeVar
 
 from starlette.datastructures import ImmutableMultiDict, UploadFile
 
+from quorate.access.caller import Scope
 from quorate.client.client import Client
 from quorate.client.job_forms import Form
 from quorate.client.user_text.terminal_escapes import CONTROLS
@@ -69,11 +70,16 @@ PageAnswer = Page | Download | Elsewhere
 
 @dataclass(frozen=True)
 class PageRequest(Form):
-    """A request with its query, form and path `fields`. `opened` caches settled jobs' results across requests."""
+    """A request with its query, form and path `fields`. `opened` caches settled jobs' results across requests.
+
+    A page may show a job's arguments only if the request `has_form_key`, because other servers on this machine can get
+    the cookie.
+    """
 
     client: Client
     fields: ImmutableMultiDict[str, str | UploadFile]
     opened: MutableMapping[str, Any]
+    has_form_key: bool = False
 
     def micro_credits(self, name: str) -> int | None:
         """Parse a field that the user entered in credits, and return it in micro-credits, or None if it is empty."""
@@ -94,7 +100,7 @@ PageMaker = Callable[[PageRequest], Awaitable[PageAnswer]]
 
 class Section(NamedTuple):
     """A product's part of the dashboard. Its tables are merged into those of the same names in `app.py`. Its menu entry
-    links to `/name`, and is inserted ahead of the entry `before`."""
+    links to `/name`, and is inserted ahead of the entry `before`. Only a user with the `scope` sees it."""
 
     name: str
     templates: Path
@@ -104,6 +110,7 @@ class Section(NamedTuple):
     opening: Mapping[PageMaker, str] = {}
     troubles: Mapping[type[QuorateError], str] = {}  # the headline for each kind of error
     before: str = "verify"
+    scope: Scope = Scope.JOBS_READ
 
 
 def done(sentence: str, more: str = "", secret: str = "") -> Page:

@@ -10,6 +10,15 @@ from quorate.model.outcome import ENDINGS
 NAME_CHARACTERS_MAX = 80
 OPEN_STATES = ("pending", "assigned", "running")
 STATE_WORDS = ("open", *OPEN_STATES, *sorted(ENDINGS))
+SHORT_BYTES = 8
+"""The length to which requester ids and job ids are cut in the index. Each job's index row is kept for a year."""
+BACKWARDS = bytes(reversed(range(256)))
+"""A translation table that inverts each byte, so that the store's ascending scan finds the newest job first."""
+
+
+def compute_list_position(time_ms: int, job: bytes) -> bytes:
+    """Return where a job stands in a node's list, which has the newest first. In hexadecimal, this is a cursor."""
+    return (time_ms.to_bytes(6) + job[:SHORT_BYTES]).translate(BACKWARDS)
 
 
 def checked_name(name: str, field: str = "name") -> str:

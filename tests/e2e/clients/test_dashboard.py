@@ -20,6 +20,7 @@ import httpx2
 import pytest
 import pytest_asyncio
 from msgspec.structs import replace
+from tests.e2e.jobs.test_each import SHOW
 from tests.support.commands import is_refused, quorate
 from tests.support.fakes.apps import COUNTER
 from tests.support.fakes.handlers import ECHO
@@ -35,7 +36,7 @@ from quorate import Job, Quorate, ResourceLimits, aconnect, connect
 from quorate.attestation.simulated_chip import SimulatedChip
 from quorate.dashboard import job_labels
 from quorate.dashboard.app import BUTTONS, PAGES
-from quorate.dashboard.jinja_pages import MENU
+from quorate.dashboard.menu import MENU
 from quorate.dashboard.results import checked
 from quorate.errors import BadCommitment, NoNetwork
 from quorate.language.assembler import assemble
@@ -99,6 +100,18 @@ def service(network: Network, tmp_path_factory: pytest.TempPathFactory) -> str:
     return "/services/book"
 
 
+@pytest.fixture(scope="module")
+def batch(network: Network, tmp_path_factory: pytest.TempPathFactory) -> str:
+    """The id of a batch that has ended, with one failure in three runs."""
+    folder = tmp_path_factory.mktemp("batch")
+    for name, text in {"show.wat": SHOW, "a.txt": "a", "b.txt": "b", "bad.txt": "!"}.items():
+        (folder / name).write_text(text)
+    with contextlib.chdir(folder):
+        started = quorate(network.home, "submit", "--each", "*.txt", "show.wat").stdout.strip()
+    quorate(network.home, "status", started, "--watch", timeout_s=PATIENCE_S)
+    return started
+
+
 def endless(client: Quorate) -> str:
     job = Job.builder().wasm(guests.TALKER).private_input(guests.talk(b"at work\n")).with_ownership_proof()
     limits = ResourceLimits(fuel=2 * 10**12, run_ms=600_000)
@@ -109,9 +122,16 @@ def hidden_fields(page: str) -> dict[str, str]:
     return dict(re.findall(r'type="hidden" name="(\w+)" value="([^"]*)"', page))
 
 
+def list_served_tabs(board: Dashboard) -> list[str]:
+    """Return the tabs of the menu, after checking that they are exactly the pages that open."""
+    tabs = re.findall(r'<li><a href="/(\w+)"', board.http.get("/").text.partition("</nav>")[0])
+    answers = {entry: board.http.get(f"/{entry}").status_code for entry in MENU}
+    assert answers == {entry: 200 if entry in tabs else 403 for entry in MENU}
+    return tabs
+
+
 def test_a_new_network_shows_no_sample_data(board: Dashboard, client: Quorate) -> None:
-    for entry in MENU:
-        assert board.http.get(f"/{entry}").status_code == 200, entry
+    assert list_served_tabs(board) == MENU
     assert ("You have no jobs yet" in board.read("/jobs")) == (not client.list())
     assert board.http.get("/nothing").status_code == 404
 
@@ -122,7 +142,8 @@ def test_only_the_browser_with_the_code_gets_in(board: Dashboard, jobs: dict[str
         for code in (board.code, ""):
             assert stranger.post("/enter", headers={"quorate-code": code}).status_code == 401
         assert {
-            stranger.get(path.format(job=jobs["done"], case="7c1e", service="book")).status_code for path in PAGES
+            stranger.get(path.format(job=jobs["done"], case="7c1e", service="book", batch="0")).status_code
+            for path in PAGES
         } == {401}
         stranger.cookies = board.http.cookies  # as a server on another port gets them
         assert {stranger.post(path.format(job=jobs["done"], service="book")).status_code for path in BUTTONS} == {401}
@@ -287,7 +308,10 @@ def test_nonsense_is_refused_in_words(board: Dashboard) -> None:
     for value in ("", "\0/..", "9" * 500):
         fields = dict.fromkeys(names, value)
         for path in PAGES:
-            assert board.http.get(path.format(job="zz", case="zz", service="zz"), params=fields).status_code < 500, (
+            assert (
+                board.http.get(path.format(job="zz", case="zz", service="zz", batch="zz"), params=fields).status_code
+                < 500
+            ), (
                 path,
                 value,
             )
@@ -370,6 +394,23 @@ def test_a_failed_run_is_counted_wherever_its_array_is_shown(
         assert "1 of 3 runs failed" in board.read(page, "care")
 
 
+def test_a_batch_is_one_row_and_has_a_page(board: Dashboard, client: Quorate, network: Network, batch: str) -> None:
+    runs = answer(network.home, "list", batch)["runs"]
+    paid = in_credits(sum(view.paid_micro for view in client.wait_all([*{run["job"] for run in runs}])), unit=False)
+    assert re.search(f"{batch} · --each .* ended 2 of 3 .* 1 {paid}", board.read("/jobs", "batches"))
+    page = board.read(path := f"/batches/{batch}")
+    assert page.startswith("Ended: 2 of 3 runs done, 1 failed")
+    assert f"Paid in total {paid} " in page
+    assert "bad.txt job" in board.read(path, "failures")
+    for job in (run["job"][:12] for run in runs):
+        assert job in page
+        assert job not in board.read("/jobs")
+        assert job in board.read(f"/jobs?text={job}", "jobs")
+    with httpx2.Client(base_url=board.url, cookies=board.http.cookies, trust_env=False) as other_port:
+        assert words(other_port.get(path).text).startswith("Opening the batch")
+        assert ["*.txt" in one.get("/jobs").text for one in (board.http, other_port)] == [True, False]
+
+
 def test_drain_and_resume(board: Dashboard, client: Quorate) -> None:
     assert "accepts no new jobs" in board.press("/node/drain")
     assert board.read("/").startswith("Your node is drained")
@@ -383,7 +424,8 @@ def test_the_backup_of_a_node() -> None:
         answer(folder / "a", "network", "create", "--listen", unused_address())
         answer(folder / "p", "node", "join", invitation(folder / "a"), "--role", "provider")
         with dashboard(folder / "p") as board:
-            assert all(board.http.get(f"/{entry}").status_code < 500 for entry in MENU)
+            assert list_served_tabs(board) == ["network", "verify"]
+            assert "is for a node that submits jobs, and this node does not" in board.read("/jobs")
             assert "not encrypted" in board.press("/node/backup")
             (name,) = set(hidden_fields(board.http.get("/").text).values())
             assert "The backup is intact" in board.press("/node/backup/check", name=name)
@@ -447,8 +489,10 @@ def test_a_viewer_sees_only_its_tenant_and_presses_nothing(
     with homes() as folder:
         answer(folder / "v", "tenant", "join", line)
         with dashboard(folder / "v") as theirs:
+            assert set(list_served_tabs(board)) - set(list_served_tabs(theirs)) == {"submit", "clauses"}
+            assert "needs the right jobs:submit, which you do not have" in theirs.read("/submit")
             for entry in MENU:
-                assert "salaries" not in theirs.http.get(f"/{entry}").raise_for_status().text
+                assert "salaries" not in theirs.http.get(f"/{entry}").text
             assert theirs.read("/access").startswith("You are viewer of research")
             unknown = theirs.read(path := f"/jobs/{jobs['done']}")
             assert unknown.startswith("Your node does not have this job")
@@ -586,13 +630,13 @@ def test_a_proved_job_from_the_prompt_to_its_page(
 
 @in_the_browser
 async def test_every_page_is_accessible(
-    board: Dashboard, jobs: dict[str, str], on_shares: str, counter: tuple[str, str], service: str, tab: Any
+    board: Dashboard, jobs: dict[str, str], on_shares: str, counter: tuple[str, str], service: str, batch: str, tab: Any
 ) -> None:
     board.press("/access/tokens", name="grafana", scope="metrics:read")
     paths = {entry: entry for entry in MENU if entry != "submit"}
     paths |= {"verify": f"verify?job={jobs['done']}", "contracts": f"contracts?contract={counter[0]}"}
     paths |= {f"job-{name}": f"jobs/{job}" for name, job in {**jobs, "shares": on_shares}.items()}
-    paths["service"] = service.lstrip("/")
+    paths |= {"service": service.lstrip("/"), "batch": f"batches/{batch}"}
     audited = paths if LARGE else Random(FRESH).sample(sorted(paths), AUDITED_PAGES)
     for name, path in paths.items():
         assert (await tab.goto(f"{board.url}/{path}")).ok

@@ -232,6 +232,15 @@ class Batch:
         with self._open() as database:
             return dict(database.execute("SELECT job, paid_micro FROM payments"))
 
+    def select_jobs(self, jobs: Sequence[str]) -> set[str]:
+        """Return those of these jobs that the batch has submitted."""
+        marks = ", ".join("?" * len(jobs))
+        with self._open() as database:
+            found = {job for (job,) in database.execute(f"SELECT job FROM payments WHERE job IN ({marks})", jobs)}
+            if len(found) < len(jobs):
+                found.update(job for (job,) in database.execute(f"SELECT job FROM runs WHERE job IN ({marks})", jobs))
+        return found
+
     def read_progress(self) -> BatchProgress:
         order = self.read_order()
         activity = self.read_activity()

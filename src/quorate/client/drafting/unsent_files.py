@@ -14,7 +14,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from quorate.client.drafting.large_inputs import GivenData
-from quorate.client.records.draft_origin import Origin, Unsent
+from quorate.client.records.draft_origin import Origin, Unsent, format_arguments
 from quorate.client.records.network_attempts import SEND_DOWNLOAD, unreached_error
 from quorate.environments.conda.r_description import OPTIONAL_MARK
 from quorate.environments.projects.local_pythons import environments
@@ -67,6 +67,7 @@ def origin_of(request: RunRequest, workspace: Workspace, steps: Sequence[JobStep
         read_ns=read_ns,
         renamed=tuple(elsewhere),
         script=script,
+        arguments=format_arguments(request.arguments),
         script_folder=os.fsencode(beside) if is_apart else b"",
         module_folders=tuple(map(os.fsencode, above)),
         seed="" if request.seed is None else str(request.seed),

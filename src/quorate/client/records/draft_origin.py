@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable, Mapping, Sequence
 from typing import Literal, NamedTuple, TypeAlias
 
@@ -10,6 +11,7 @@ import msgspec
 from quorate.files.job_paths import JobFolders
 
 ORIGIN_BYTES_MAX = 2**25
+ARGUMENTS_CHARACTERS_MAX = 1_000
 
 SeedKind: TypeAlias = Literal["known", "derived", "fresh"]
 """known: set by the user, or public. derived: computed from the job's files. fresh: random."""
@@ -32,6 +34,8 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
     renamed: tuple[str, ...] = ()
     left_out: tuple[str, ...] = ()
     script: str = ""
+    arguments: str = ""
+    """The beginning of the script's arguments, quoted as for a shell. They tell the jobs of one script apart."""
     script_folder: bytes = b""
     module_folders: tuple[bytes, ...] = ()
     """The directories above the working directory that supplied single modules which use `__file__`."""
@@ -62,6 +66,12 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
 
     def runtime_as_data(self) -> dict[str, object]:
         return {"runtime": "native", "packages": self.packages} if self.is_native else {}
+
+
+def format_arguments(arguments: Sequence[str]) -> str:
+    """Return the text for `Origin.arguments`."""
+    text = shlex.join(arguments).encode(errors="backslashreplace").decode()
+    return text if len(text) <= ARGUMENTS_CHARACTERS_MAX else text[:ARGUMENTS_CHARACTERS_MAX] + "…"
 
 
 class Unsent(NamedTuple):

@@ -37,6 +37,7 @@ async def show(request: PageRequest) -> Page:
     name, is_own = job_labels.name(client, job), job.requester == client.parties.requester.hex()
     facts = {
         "name": name,
+        "arguments": job_labels.arguments(request, job),
         "job": job,
         "timeline": timeline,
         "tier": tier_in_view(job.privacy),

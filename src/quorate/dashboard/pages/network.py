@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterator
 
 from quorate.client.formatting.friends import friend_line
 from quorate.client.formatting.units import duration, file_size, plural, short
 from quorate.dashboard import job_labels
 from quorate.dashboard.page import Care, Headline, Page, PageRequest, Tone, done, if_allowed, sentence
-from quorate.dashboard.pages import jobs, market
+from quorate.dashboard.pages import batches, jobs, market
 from quorate.model.nodes.node_problems import NodeProblem, describe_problem_code, select_unreported
 from quorate.model.responses.monitoring_views import PeriodCount, ProviderList
 from quorate.model.responses.views import LedgerView, NetworkView, NodeView
@@ -33,8 +34,8 @@ async def show(request: PageRequest) -> Page:
         "reservations": await if_allowed(client.reservations.list()) if "requester" in node.roles else None,
         "price": await if_allowed(client.price()) if may_operate and "provider" in node.roles else None,
     }
-    if "requester" not in node.roles:
-        more = "It accepts no jobs from users, so it has no jobs or prices to show."
+    if "requester" not in node.roles or (caller and "jobs:read" not in caller.scopes):
+        more = f"It has {plural(node.jobs_open, 'job')} in progress, and is connected to {plural(node.peers, 'peer')}."
         return Page(
             "node",
             _find_problem(node, ledger) or Headline("good", "Your node is working", more),
@@ -44,7 +45,8 @@ async def show(request: PageRequest) -> Page:
     network, listed = await client.network(), await client.providers()
     counts = await client.counts(per="minute", last=MINUTES)
     running = (await client.page(limit=RUNNING_MAX, state="open")).jobs if counts.open else ()
-    care = [*_list_cares(node), *_clocks(network), *market.care(listed), *(await jobs.needs(client, counts)).cares]
+    needs = await jobs.needs(client, counts, await asyncio.to_thread(batches.read_list, request))
+    care = [*_list_cares(node), *_clocks(network), *market.care(listed), *needs.cares]
     facts = {
         "network": network,
         "ledger": ledger,

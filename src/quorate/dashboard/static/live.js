@@ -200,6 +200,6 @@ addEventListener("hashchange", enter);
 document.addEventListener("visibilitychange", () => document.hidden || refresh());
 setInterval(showAge, 1000);
 showChosen();
-if (isStandalone || /^\/(jobs|services)\//.test(location.pathname)) refresh();
+if (isStandalone || /^\/(jobs|batches|services\/)/.test(location.pathname)) refresh();
 else refreshLater();
 enter();

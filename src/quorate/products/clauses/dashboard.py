@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from pathlib import Path
 
+from quorate.access.caller import Scope
 from quorate.client.formatting.units import money, plural
 from quorate.dashboard.page import Care, Download, Headline, Page, PageRequest, Section, Tone, if_allowed, sentence
 from quorate.errors import NoNetwork, UnknownCase
@@ -106,4 +107,5 @@ CLAUSES_SECTION = Section(
     downloads=(save_export,),
     opening={show_case: "Opening the case"},
     troubles={UnknownCase: "There is no such case"},
+    scope=Scope.CLAUSES_READ,
 )

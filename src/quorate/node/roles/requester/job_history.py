@@ -9,7 +9,7 @@ from typing import TypeAlias
 
 from quorate.jobs.requester.state import JobEvent, JobState
 from quorate.model.effects import Effect
-from quorate.model.job_listing import JobFilter
+from quorate.model.job_listing import BACKWARDS, SHORT_BYTES, JobFilter, compute_list_position
 from quorate.model.outcome import ENDINGS
 from quorate.model.responses.views import JobList, JobView
 from quorate.model.units import NodeId
@@ -20,10 +20,6 @@ from quorate.node.state_machines import Machines
 from quorate.ports import Row, Store
 
 _LISTED = "listed_job"  # the table that indexes jobs by requester and submission time
-_SHORT_BYTES = 8
-"""The length to which requester ids and job ids are cut in the index. Each job's index row is kept for a year."""
-_BACKWARDS = bytes(reversed(range(256)))
-"""A translation table that inverts each byte, so that the store's ascending scan finds the newest job first."""
 WORK_OF_A_JOB, WORK_AT_ONCE, WORK_MAX = 100, 1_000, 120_000
 """Costs of listing, counted in index rows: of loading a job, between two pauses, and at most for one page."""
 
@@ -33,7 +29,7 @@ Accounts: TypeAlias = Collection[NodeId] | None
 
 def listing(state: JobState) -> tuple[Thing]:
     """Return the name of the index row that lists a job under its requester, ordered by submission time."""
-    return ((_LISTED, state.job.signer[:_SHORT_BYTES] + _sort_key(state)),)
+    return ((_LISTED, state.job.signer[:SHORT_BYTES] + _sort_key(state)),)
 
 
 def final_listing(state: JobState) -> Row:
@@ -46,11 +42,7 @@ def _summary(state: JobState) -> bytes:
 
 
 def _sort_key(state: JobState) -> bytes:
-    return _sort_key_at(state.submitted_ms, state.job_id)
-
-
-def _sort_key_at(time_ms: int, job: bytes) -> bytes:
-    return (time_ms.to_bytes(6) + job[:_SHORT_BYTES]).translate(_BACKWARDS)
+    return compute_list_position(state.submitted_ms, state.job_id)
 
 
 class JobHistory:
@@ -79,16 +71,17 @@ class JobHistory:
         found = list[JobView]()
         work = 0
         pause_at = WORK_AT_ONCE
-        lost = {_sort_key_at(one.settled_ms, one.job): one for one in self._lost.list_jobs(accounts, wanted.since_ms)}
+        lost_jobs = self._lost.list_jobs(accounts, wanted.since_ms)
+        lost = {compute_list_position(one.settled_ms, one.job): one for one in lost_jobs}
         lost_rows = sorted((place, b"failed ") for place in lost if place > after)
         for place, row in heapq.merge(self._list_index_rows(accounts, wanted, after), lost_rows):
-            key, (word, _, name) = place.translate(_BACKWARDS), row.decode().partition(" ")
-            if int.from_bytes(key[:-_SHORT_BYTES]) < wanted.since_ms:
+            key, (word, _, name) = place.translate(BACKWARDS), row.decode().partition(" ")
+            if int.from_bytes(key[:-SHORT_BYTES]) < wanted.since_ms:
                 break
             if len(found) >= limit or work >= WORK_MAX:
                 return JobList(tuple(found), next=after.hex())
             after, work = place, work + 1
-            if not row or wanted.admits(word, name, key[-_SHORT_BYTES:]):
+            if not row or wanted.admits(word, name, key[-SHORT_BYTES:]):
                 there = self._load_jobs_at(place, accounts)
                 found += [show(state) for state in there if wanted.admits(state.state, state.name, state.job_id)]
                 found += [lost[place].build_view()] if place in lost else []
@@ -102,9 +95,9 @@ class JobHistory:
         if wanted.states and wanted.states.isdisjoint(ENDINGS):
             places = ((_sort_key(state), _summary(state)) for state in self.unsettled(accounts))
             return sorted(entry for entry in places if entry[0] > after)
-        named = key_prefixes(self._store, _LISTED, _SHORT_BYTES) if accounts is None else accounts
+        named = key_prefixes(self._store, _LISTED, SHORT_BYTES) if accounts is None else accounts
         return heapq.merge(
-            *(self._scan_account(short, after) for short in {account[:_SHORT_BYTES] for account in named})
+            *(self._scan_account(short, after) for short in {account[:SHORT_BYTES] for account in named})
         )
 
     def _scan_account(self, account: bytes, after: bytes) -> Iterator[tuple[bytes, bytes]]:
@@ -113,10 +106,10 @@ class JobHistory:
             for key, row in rows:
                 if not key.startswith(account):
                     return
-                yield (after := key[_SHORT_BYTES:]), row
+                yield (after := key[SHORT_BYTES:]), row
 
     def _load_jobs_at(self, place: bytes, accounts: Accounts) -> Iterator[JobState]:
-        keys = self._jobs.saved_keys_beginning(place[-_SHORT_BYTES:].translate(_BACKWARDS).hex())
+        keys = self._jobs.saved_keys_beginning(place[-SHORT_BYTES:].translate(BACKWARDS).hex())
         for state in filter(None, map(self.get, keys)):
             if _sort_key(state) == place and (accounts is None or state.job.signer in accounts):
                 yield state

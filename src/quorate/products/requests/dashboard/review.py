@@ -70,7 +70,8 @@ def build_review_app(session: BrowserSession, target: HeldRun | Path | None, out
     templates = load_standalone_templates(Path(__file__).parent.with_name("templates"), COMMAND, ["requests"])
     # A browser sends cookies to every port of a host, so the cookie alone must not grant access to any page.
     opening = dict.fromkeys(pages.values(), "Opening the review")
-    return build_app(Site(Form, partial(html_of, templates=templates), pages, buttons, opening), session)
+    site = Site(lambda fields, _: Form(fields), partial(html_of, templates=templates), pages, buttons, opening)
+    return build_app(site, session)
 
 
 async def _show_list(form: Form) -> Page:

@@ -1,0 +1,166 @@
+"""The pages of batches. They are read from the directory of the user's keys, and the node knows nothing of them."""
+
+from __future__ import annotations
+
+import asyncio
+import shlex
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any, NamedTuple, get_args
+from urllib.parse import urlencode
+
+from quorate.client.batches import batch_process
+from quorate.client.batches.records import (
+    UNDER_WAY,
+    Batch,
+    BatchOrder,
+    BatchProgress,
+    RunState,
+    find_batch,
+    list_batches,
+)
+from quorate.client.formatting.units import plural
+from quorate.dashboard.page import Care, Headline, Page, PageRequest, sentence
+from quorate.errors import InvalidField, WorldError
+
+RUNS_SHOWN = 50
+FAILURES_SHOWN = 5
+OVER_SHOWN = 5
+"""Beside the batches that are under way, the list of jobs shows this many that are over."""
+
+
+class BatchRow(NamedTuple):
+    """A batch in a list. `command` is empty if the request may not read the program's arguments."""
+
+    progress: BatchProgress
+    headline: Headline
+    command: str
+
+
+class BatchList(NamedTuple):
+    """The `rows` to show, and all batches that are `stored`. `cares` name those that need the user's attention."""
+
+    rows: list[BatchRow]
+    stored: list[Batch]
+    cares: list[Care]
+
+
+def read_list(request: PageRequest, over_max: int | None = OVER_SHOWN) -> BatchList:
+    """Read the batches that are under way, and the latest `over_max` of the others. This blocks on the disk."""
+    found = BatchList([], [], [])
+    try:
+        found.stored.extend(list_batches())
+        over = 0
+        for batch in found.stored:
+            is_over = batch.read_activity().state not in UNDER_WAY
+            over += is_over
+            if not is_over or over_max is None or over <= over_max:
+                found.rows.append(_read_row(request, batch))
+    except WorldError as error:  # a damaged batch must not hide the user's jobs
+        return BatchList([], [], [Care("bad", "Batches", sentence(error.message), "/jobs")])
+    found.rows.sort(key=lambda row: (row.progress.is_over, -row.progress.submitted_ms))
+    for progress, headline, _ in found.rows:
+        if headline.tone in ("warn", "bad"):
+            found.cares.append(Care(headline.tone, progress.name, f"{headline.sentence}.", _link(progress.batch)))
+    return found
+
+
+def _read_row(request: PageRequest, batch: Batch) -> BatchRow:
+    batch_process.resume(batch)  # Otherwise a batch would be shown as running for ever after a reboot.
+    progress = batch.read_progress()
+    command = _format_command(batch.read_order()) if request.has_form_key else ""
+    return BatchRow(progress, _describe(progress), command)
+
+
+def find_owners(stored: Sequence[Batch], jobs: Collection[str]) -> dict[str, Batch]:
+    """Return the batch of each of these jobs that belongs to one. This blocks on the disk."""
+    owners: dict[str, Batch] = {}
+    for batch in stored:
+        if unknown := [job for job in jobs if job not in owners]:
+            owners |= dict.fromkeys(batch.select_jobs(unknown), batch)
+    return owners
+
+
+def _link(batch: str, state: str = "", start: int = 0) -> str:
+    query = urlencode({name: value for name, value in (("state", state), ("start", start)) if value})
+    return f"/batches/{batch}?{query}" if query else f"/batches/{batch}"
+
+
+def _format_command(order: BatchOrder) -> str:
+    if not order.pattern:
+        return "detached map"
+    return f"--each {shlex.quote(order.pattern)} {shlex.join(order.words)}"
+
+
+def _format_options(options: Mapping[str, Any]) -> str:
+    """Return the options as they are typed. The values of environment variables are left out, as they may be keys."""
+    words = []
+    for name, given in options.items():
+        flag = name.strip("_").replace("_", "-")
+        for value in given if isinstance(given, list) else [given]:
+            if isinstance(value, bool):
+                words.append(f"--{flag}" if value else f"--no-{flag}")
+            elif name == "env":
+                words.append(f"--env {value.partition('=')[0]}=…")
+            else:
+                words.append(f"--{flag} {shlex.quote(str(value))}")
+    return " ".join(words)
+
+
+def _describe(progress: BatchProgress) -> Headline:
+    done = f"{progress.done:,} of {plural(progress.runs, 'run')} done"
+    if progress.failed:
+        done += f", {progress.failed:,} failed"
+    again = "Submit it again in the same way to run only what is missing."
+    if progress.state == "stopped":
+        return Headline("bad", f"Stopped: {done}", sentence(str(progress.error.rebuild())) if progress.error else again)
+    if progress.state == "cancelled":
+        return Headline("plain", f"Cancelled: {done}", again)
+    if progress.is_over and progress.failed:
+        return Headline("warn", f"Ended: {done}", again)
+    if progress.is_over:
+        return Headline("good", f"Ended: {done}", f"quorate result {progress.batch} shows its results.")
+    if progress.waits_for:
+        more = sentence(f"it starts no job now, and waits for {progress.waits_for}")
+        return Headline("warn", f"Waiting: {done}", more)
+    more = "Each result is saved as soon as its run ends."
+    return Headline("warn" if progress.failed else "busy", f"Running: {done}", more)
+
+
+async def show_all(request: PageRequest) -> Page:
+    found = await asyncio.to_thread(read_list, request, None)
+    headline = Headline("plain", f"Batches on this machine: {len(found.rows):,}", "quorate submit --each starts one.")
+    return Page("batches", headline, {"batches": found}, found.cares, again_s=10)
+
+
+async def show(request: PageRequest) -> Page:
+    return await asyncio.to_thread(_read_page, request)
+
+
+def _read_page(request: PageRequest) -> Page:
+    batch = find_batch(request.text("batch"))
+    if batch is None:
+        fix = "start the dashboard on the machine, and as the user, that submitted the batch"
+        raise InvalidField("you have no batch with this id on this machine", field="batch", fix=fix)
+    state: Any = request.text("state")
+    if state and state not in get_args(RunState):
+        message = f"the runs of a batch have no state {state[:40]!r}"
+        raise InvalidField(message, field="state", limit=", ".join(get_args(RunState)), fix="choose one of them")
+    start = request.number("start") or 0
+    progress, headline, command = _read_row(request, batch)
+    order = batch.read_order()
+    runs = batch.list_runs([state] if state else [], RUNS_SHOWN + 1, start)
+    following = runs.pop().place if len(runs) > RUNS_SHOWN else None
+    facts = {
+        "batch": progress,
+        "command": command,
+        "options": _format_options(order.options),
+        "order": order,
+        "failures": batch.list_runs(["failed"], FAILURES_SHOWN) if progress.failed else [],
+        "runs": runs,
+        "state": state,
+        "states": {"": "any"} | {name: name for name in get_args(RunState)},
+        "all_failures": _link(batch.id, "failed") + "#batch-runs",
+        "first": _link(batch.id, state) + "#batch-runs" if start else "",
+        "following": _link(batch.id, state, following) + "#batch-runs" if following else "",
+    }
+    return Page("batch", headline, facts, subject=progress.name, again_s=10 if progress.is_over else 3)
