@@ -17,6 +17,8 @@ FOURTH = "0d0b96f75"
 """Release 0.4.0."""
 FIFTH = "6408d90a5"
 """Release 0.5.0."""
+SIXTH = "03e6f41bf"
+"""Release 0.6.0."""
 
 
 def has_commit(commit: str) -> bool:

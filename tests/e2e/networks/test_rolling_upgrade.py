@@ -1,4 +1,4 @@
-"""Hosts that run the real release 0.2.0 are upgraded one at a time, and then their network, while jobs go on."""
+"""Hosts that run a real earlier release are upgraded one at a time, and then their network, while jobs go on."""
 
 from __future__ import annotations
 
@@ -18,16 +18,20 @@ from tests.support.fakes.apps import COUNTER
 from tests.support.ledger.book import read_book
 from tests.support.ledger.cometbft import require_engine
 from tests.support.machines.hosts import Host, Lan, bridged, lacking
-from tests.support.machines.spread import PATIENCE_S, await_providers, invitation, join
+from tests.support.machines.spread import PATIENCE_S, await_providers, ends_well, invitation, join, private
 from tests.support.networks.network import until
-from tests.support.older_release import SECOND, has_commit, python_of
+from tests.support.older_release import SECOND, SIXTH, has_commit, python_of
+from tests.support.programs import guests
 from tests.support.programs.runtimes import runtimes_visible
 from tests.support.repository import ROOT
 
 import quorate
+from quorate import Job, ResourceLimits
+from quorate.model.job import Job as SignedJob
 from quorate.model.network import Checkpoint
 from quorate.model.protocols import NEWEST
 from quorate.model.serialization.codec import decode
+from quorate.model.units import DAY_MS
 from quorate.receipt.verify import check
 
 pytestmark = [
@@ -248,3 +252,50 @@ def test_four_validators(lan: Lan, older: str) -> None:
         network.install(d, sys.executable)
         height = network.upgrade()
     network.adds_up(founder.home / "validator", height)  # the others began with a snapshot
+
+
+def test_a_job_waits_for_a_slot_through_the_upgrade_from_protocol_13(lan: Lan, tmp_path: Path) -> None:
+    older = python_of(SIXTH, tmp_path / SIXTH)
+    founder, *providers = hosts = [lan.host(name) for name in "apqr"]
+    for host in hosts:
+        host.python = older
+    founder.quorate("network", "create", "--listen", f"{founder.address}:7700")
+    for host in providers:
+        join(host, invitation(founder), "--cpu-cores", "1")
+    reverse = ("--input", "sums.py", "--replication", "3", str(guests.REVERSE))
+
+    def install(host: Host) -> None:
+        host.python = sys.executable
+        host.quorate("node", "stop")
+        host.quorate("node", "start")
+
+    def check_run(*options: str) -> None:
+        await_providers(founder, *"pqr")
+        assert founder.quorate("run", *options, *reverse).strip() == SCRIPT[::-1].strip()
+
+    install(providers[0])
+    check_run()  # the old client
+    founder.python = sys.executable
+    check_run()  # the new client, at the old node
+    is_refused(founder.tries("run", "--wait-seconds", "600", *reverse), "OtherVersion", "quorate network upgrade")
+    install(founder)
+    check_run()  # the new node, with two old providers
+    for host in providers[1:]:
+        install(host)
+    await_providers(founder, *"pqr")
+    with quorate.connect(founder.home) as client:
+        endless = Job.builder().wasm(guests.FOREVER).public_input(b"").proof("trust")
+        blocker = client.submit(endless.limits(ResourceLimits(fuel=10**12, run_ms=600_000)).build())
+        until(lambda: "1 running" in next(client.follow(blocker)).stages, PATIENCE_S, 0.2)
+        before = client.submit(private(b"before"), key="sweep")
+        done = founder.asks("network", "upgrade")
+        assert (done["before"], done["protocol"]) == (13, NEWEST)
+        assert client.submit(private(b"before"), key="sweep") == before
+        after = client.submit(private(b"after"))
+        assert not any(client.status(job).has_result for job in (before, after))
+        client.cancel(blocker)
+        ends_well(client, before, b"before")
+        ends_well(client, after, b"after")
+        signed = [decode(client.receipt(job).job.body, SignedJob).core.timeouts for job in (before, after)]
+    assert [(one.transfer_ms, one.until_start_ms) for one in signed] == [(DAY_MS - 1,) * 2, (300_000, DAY_MS - 1)]
+    check_run("--wait-seconds", "600")

@@ -94,7 +94,9 @@ FOR_OFFERS = Scope(PROVIDERS | Mode.SHARES)
 FOR_GPUS = Scope(ONE_JOB | Mode.MODEL, deferred=Mode.EACH | Mode.CONTRACT | SPLITS | Mode.SHARES)
 FOR_NETWORKS = Scope(PROVIDERS | Mode.SHARES | Mode.AWAY)
 FOR_WAITING = Scope(
-    PROVIDERS | Mode.AWAY, fixes={Mode.SHARES: "omit {option}; jobs on shares do not wait"}, is_before_program=True
+    PROVIDERS & ~Mode.SHARES_SPLIT | Mode.AWAY,
+    fixes={Mode.SHARES | Mode.SHARES_SPLIT: "omit {option}; jobs on shares do not wait for a slot"},
+    is_before_program=True,
 )
 SAVE_FIRST = {Mode.PROJECT: "omit --away, or save the command with --save and then run quorate run --away"}
 FOR_BUYING = Scope(PROVIDERS & ~Mode.EACH)
