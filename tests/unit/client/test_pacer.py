@@ -25,14 +25,14 @@ def job(**facts):
     return SimpleNamespace(**usual | {"error": "", "detail": "", "is_split": False} | facts)
 
 
-def test_the_window_has_two_and_a_half_places_for_each_slot():
-    assert pacer().count_room(pool(*[4] * 6), []) == 15
-    assert pacer().count_room(pool(*[4] * 6), [job()] * 14) == 1
-    assert pacer().count_room(pool(*[4] * 6), [job(replied=1, away=1)] * 14) == 8
+def test_the_window_has_seven_places_for_four_slots():
+    assert pacer().count_room(pool(*[4] * 6), []) == 42 // 4
+    assert pacer().count_room(pool(*[4] * 6), [job()] * 9) == 1
+    assert pacer().count_room(pool(*[4] * 6), [job(replied=1, away=1)] * 9) == 6
 
 
 def test_a_provider_that_claims_many_slots_counts_as_twice_the_median():
-    assert pacer().count_room(pool(4, 4, 4, 4, 4, 1000), []) == 70 // 4
+    assert pacer().count_room(pool(4, 4, 4, 4, 4, 1000), []) == 49 // 4
 
 
 def test_fewer_runs_wait_if_one_may_take_a_day():
@@ -43,7 +43,7 @@ def test_nothing_starts_while_the_pool_is_too_thin_for_the_quoted_odds():
     rules = pacer()
     assert rules.count_room(pool(*[4] * 6, away=3), []) == 0
     assert rules.shortage == "only 3 operators are online, and the quoted odds need 4"
-    assert (rules.count_room(pool(*[4] * 6, away=2), []), rules.shortage) == (10, "")
+    assert (rules.count_room(pool(*[4] * 6, away=2), []), rules.shortage) == (7, "")
 
 
 @pytest.mark.parametrize(

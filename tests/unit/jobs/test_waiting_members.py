@@ -11,7 +11,7 @@ from tests.support.values import quorum
 from quorate.crypto.digests import value_digest
 from quorate.jobs.requester.state import GAVE_UP, NEVER_STARTED, STAYED_AWAY, TOO_FEW_LEFT, Tick
 from quorate.jobs.requester.statements import build_assignment
-from quorate.jobs.requester.timeouts import RUN_GRACE_MS, phase_deadline
+from quorate.jobs.requester.timeouts import RUN_GRACE_MS, compute_wait_deadline, phase_deadline
 from quorate.market.slot_waits import LONG_TIMEOUT_MS_MIN, TRANSFER_MS
 from quorate.model.assignment import Ack, Started
 
@@ -58,6 +58,16 @@ def test_members_that_start_at_the_last_moment_may_finish_if_they_are_enough(sta
     for slot in play.state.current.slots[:started]:
         play.hear(slot.member, Started(**play._place(slot.member, 1)))
     assert phase_deadline(play.state) == end_ms + more_ms
+
+
+@pytest.mark.parametrize(("waited_ms", "more_ms"), [(TRANSFER_MS - 7_000, 7_000), (2 * TRANSFER_MS, 0)])
+def test_a_member_that_has_not_started_keeps_a_decided_round_open_only_for_its_transfer(waited_ms, more_ms):
+    play = waiting()
+    play.wait(play.town.now + waited_ms)
+    play.lacks = "opening"
+    for slot in play.state.current.slots[:3]:
+        play._assigned(slot.member, build_assignment(play.state, play.state.current, slot.member))
+    assert compute_wait_deadline(play.state) == play.town.now + more_ms
 
 
 REFUSED = "refused: other jobs hold the memory"

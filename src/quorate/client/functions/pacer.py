@@ -11,7 +11,7 @@ from quorate.model.responses.monitoring_views import ProviderView
 from quorate.model.responses.views import DISAGREE, JobView, Quote
 
 REDRAWS_MAX = 3
-QUEUED_PER_SLOT = 1.5
+QUEUED_PER_SLOT = 0.75
 """How many runs wait for each slot. The draw is random, so with fewer some providers would be idle."""
 SLOTS_CAP_FACTOR = 2
 """A provider states its own number of slots, so it counts with at most this multiple of the median."""

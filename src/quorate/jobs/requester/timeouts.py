@@ -185,12 +185,12 @@ def compute_wait_deadline(state: JobState) -> Millis:
         return Millis(1 << 62)
     if state.terms.is_joint:  # a dishonest member may be stalling the last one, whose share the owner then needs
         return _compute_round_deadline(state)
-    patience_ms = enough_ms - state.stage_ms
+    patience_ms = max(PATIENCE_MS, enough_ms - state.stage_ms)
     if keeps_waiting_members(state.value.core.timeouts):
         if needs_every_vote(state):
             return _compute_round_deadline(state)
-        patience_ms = min(patience_ms, TRANSFER_MS + _estimate_remaining_run_ms(state))
-    return Millis(min(enough_ms + max(PATIENCE_MS, patience_ms), _compute_round_deadline(state)))
+        patience_ms = min(patience_ms, _cap_patience_ms(state))
+    return Millis(min(enough_ms + patience_ms, _compute_round_deadline(state)))
 
 
 def needs_every_vote(state: JobState) -> bool:
@@ -216,12 +216,18 @@ def _depends_on_hasty_votes(state: JobState) -> bool:
     return sum(slot.commit is not None for slot in careful) < needed <= len(careful)
 
 
-def _estimate_remaining_run_ms(state: JobState) -> int:
-    """Return how long the slowest finished run of the round took, or 0 if no other member is still running."""
+def _cap_patience_ms(state: JobState) -> int:
+    """Return the longest time that a round with enough commitments grants its other members.
+
+    One that is running gets as long as the slowest finished run took, and the time for a transfer. One that has not
+    started gets only what is left of the time for its transfer, because after that it is probably waiting for a slot.
+    """
     live = state.current.live
-    if not any(slot.started_ms and slot.commit is None for slot in live):
-        return 0
-    return max((slot.committed_ms - slot.started_ms for slot in live if slot.commit), default=0)
+    late = [slot for slot in live if slot.commit is None]
+    if any(slot.started_ms for slot in late):
+        return TRANSFER_MS + max((slot.committed_ms - slot.started_ms for slot in live if slot.commit), default=0)
+    assigned_ms = max((slot.assigned_ms for slot in late), default=state.current.enough_ms)
+    return max(0, assigned_ms + TRANSFER_MS - state.current.enough_ms)
 
 
 def overstates_time(slot: Slot) -> bool:
