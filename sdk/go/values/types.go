@@ -494,6 +494,15 @@ type AskPrepared struct {
 
 func (AskPrepared) ValueNoun() string { return "ask_prepared" }
 
+// A node asks how long a new job with a program of this `kind` would wait or, if `kind` is empty, which of the node's
+// jobs are waiting. `user` is the new job's requester, and is named only if it already has jobs there.
+type AskQueue struct {
+	Kind string  `json:"kind"`
+	User *Digest `json:"user"`
+}
+
+func (AskQueue) ValueNoun() string { return "ask_queue" }
+
 // Asks a member to run a read on a state with at least `least` messages. With `again`, the member repeats another
 // member's read at the same state and time. `nonce` seeds the app's random numbers.
 type AskRead struct {
@@ -3351,6 +3360,23 @@ type Pulse struct {
 
 func (Pulse) ValueNoun() string { return "pulse" }
 
+// The response to `question`: the estimate for the new job, or else the asking node's waiting `jobs`.
+type QueueNews struct {
+	Question AskQueue      `json:"question"`
+	NewJob   *SlotEstimate `json:"new_job"`
+	Jobs     []QueuedJob   `json:"jobs"`
+}
+
+func (QueueNews) ValueNoun() string { return "queue_news" }
+
+// A job that waits for one of a provider's slots.
+type QueuedJob struct {
+	Agreement Digest       `json:"agreement"`
+	Estimate  SlotEstimate `json:"estimate"`
+}
+
+func (QueuedJob) ValueNoun() string { return "queued_job" }
+
 // A request for a price quote. In `core`, the keys and the nonce may be zero. `program` is the plan of a job on secret
 // shares, and otherwise empty. `input_bytes` is the size of the input as it will be sent; it affects only a function's
 // price, and may otherwise be 0. `colluders_per_mille` is the assumed share of colluding providers.
@@ -4267,6 +4293,15 @@ type SlotEntry struct {
 }
 
 func (SlotEntry) ValueNoun() string { return "slot_entry" }
+
+// A provider's estimate of how long a job waits for a slot. `wait_ms` is 0 if a slot is free, and None if the job
+// waits for an unknown time. With `is_by_limits`, it assumes that a job of unknown length runs to its time limit.
+type SlotEstimate struct {
+	WaitMs     *int64 `json:"wait_ms"`
+	IsByLimits bool   `json:"is_by_limits"`
+}
+
+func (SlotEstimate) ValueNoun() string { return "slot_estimate" }
 
 // The proposal by the leader of `term` that the slot with this digest follows `before`.
 type SlotLead struct {
@@ -5477,7 +5512,9 @@ type JobList struct {
 // runs_failed: How many runs of a `completed` array, or calls of a `map`, have failed. Only a client that can open the
 // result knows that. It is None otherwise, and for other jobs. runs: The number of runs or calls among which
 // `runs_failed` were counted, or None. away: How many providers of this round are offline, and keep their places until
-// they return. is_split: Whether the providers of the latest round have revealed different results.
+// they return. is_split: Whether the providers of the latest round have revealed different results. wait: What the job
+// waits for, and for about how long. It is None unless a provider reports that it has no free slot, or too few are
+// online. Providers report that from protocol 14 on.
 type JobView struct {
 	Job            string      `json:"job"`
 	State          string      `json:"state"`
@@ -5533,6 +5570,7 @@ type JobView struct {
 	Runs           *int64      `json:"runs"`
 	Away           int64       `json:"away"`
 	IsSplit        bool        `json:"is_split"`
+	Wait           *Wait       `json:"wait"`
 }
 
 // Stake that is being withdrawn. It can be slashed until `due_ms`, and is free from then on.
@@ -6049,7 +6087,8 @@ type Quotas struct {
 // The part of `least_micro` that pays for a proof of the run. proving_most_micro: The part of `most_micro` that pays
 // for a proof of the run. surety_micro: How much the bond that the job specifies exceeds `bond_micro`.
 // bond_fees_micro: What that additional bond costs, on top of the escrow. seals_program: Whether the compiled program
-// or the model is encrypted. A script is part of the input instead.
+// or the model is encrypted. A script is part of the input instead. wait: Whether the job would wait for a slot, and
+// for about how long. It is None if the providers have not said so, as on networks before protocol 14.
 type Quote struct {
 	Error             string        `json:"error"`
 	Detail            string        `json:"detail"`
@@ -6082,6 +6121,7 @@ type Quote struct {
 	SuretyMicro       int64         `json:"surety_micro"`
 	BondFeesMicro     int64         `json:"bond_fees_micro"`
 	SealsProgram      bool          `json:"seals_program"`
+	Wait              *Wait         `json:"wait"`
 }
 
 // A provider in the roster, the list of a job's candidates. Its chance in the draw is set by `weight`, which depends
@@ -6457,7 +6497,24 @@ type ValidatorView struct {
 	Reached  bool   `json:"reached"`
 }
 
-// One way to buy a job, named as for `--buy`. The job starts after `starts_in_ms` at the latest.
+// What a job waits for, or would wait for if it were submitted now. Estimates are unverified claims of providers.
+// Attributes: cause: `slot` if too few of its providers have a free slot, `offline` if too few are online, or else
+// empty. busy: How many of the `providers` report that they have no free slot for the job. providers: The number of
+// the job's providers. In a quote, the number of candidates that have responded. limit_ms: How much longer the job may
+// wait before it fails, in milliseconds. estimate_ms: In how many milliseconds enough providers will have a slot, or
+// None if that is not known. is_by_limits: Whether the estimate assumes that other jobs run until their time limits,
+// so that the wait may be much shorter.
+type Wait struct {
+	Cause      string `json:"cause"`
+	Busy       int64  `json:"busy"`
+	Providers  int64  `json:"providers"`
+	LimitMs    int64  `json:"limit_ms"`
+	EstimateMs *int64 `json:"estimate_ms"`
+	IsByLimits bool   `json:"is_by_limits"`
+}
+
+// One way to buy a job, named as for `--buy`. Its providers are chosen within `starts_in_ms`. It may then still wait
+// for their slots, as `Quote.wait` says.
 type WayLine struct {
 	Way        string `json:"way"`
 	LeastMicro int64  `json:"least_micro"`
@@ -6515,6 +6572,7 @@ var Nouns = map[string]func() Value{
 	"ask_outlook":         func() Value { return new(AskOutlook) },
 	"ask_pieces":          func() Value { return new(AskPieces) },
 	"ask_prepared":        func() Value { return new(AskPrepared) },
+	"ask_queue":           func() Value { return new(AskQueue) },
 	"ask_read":            func() Value { return new(AskRead) },
 	"ask_read_notes":      func() Value { return new(AskReadNotes) },
 	"ask_release":         func() Value { return new(AskRelease) },
@@ -6703,6 +6761,8 @@ var Nouns = map[string]func() Value{
 	"propose":             func() Value { return new(Propose) },
 	"proven":              func() Value { return new(Proven) },
 	"pulse":               func() Value { return new(Pulse) },
+	"queue_news":          func() Value { return new(QueueNews) },
+	"queued_job":          func() Value { return new(QueuedJob) },
 	"quote_request":       func() Value { return new(QuoteRequest) },
 	"read_notes":          func() Value { return new(ReadNotes) },
 	"read_passed":         func() Value { return new(ReadPassed) },
@@ -6761,6 +6821,7 @@ var Nouns = map[string]func() Value{
 	"slashed":             func() Value { return new(Slashed) },
 	"slot_drafted":        func() Value { return new(SlotDrafted) },
 	"slot_entry":          func() Value { return new(SlotEntry) },
+	"slot_estimate":       func() Value { return new(SlotEstimate) },
 	"slot_lead":           func() Value { return new(SlotLead) },
 	"slot_opened":         func() Value { return new(SlotOpened) },
 	"slot_ran":            func() Value { return new(SlotRan) },

@@ -103,6 +103,8 @@ def state(job: JobView) -> str:
         return "overtaken"
     if job.refuted_by:
         return "refuted"
+    if job.wait and job.wait.cause == "slot":
+        return "waiting for a slot"
     return job.line if job.runs_line else job.doing
 
 
@@ -125,6 +127,8 @@ def _describe_running(job: JobView) -> tuple[str, str]:
             "The job waits for your key",
             "The program that submitted it has not yet sent the input key to the providers.",
         )
+    if job.wait_line:
+        return job.wait_line.capitalize(), since
     if not job.round:
         return f"Starting: {job.doing}", since
     return f"Running: {job.replied} of {job.replicas} {'has' if job.replied == 1 else 'have'} responded", since

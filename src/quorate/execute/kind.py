@@ -95,6 +95,8 @@ class ProgramKind:
     promised it, a nondeterministic program could be used to take the bond of an honest member."""
     repeats_crashes = False
     """Whether its engine can repeat a crashed run, to find the fuel that it used."""
+    slot_group = ""
+    """Kinds of one group share a provider's slots. The default is the group of the WebAssembly workers."""
     any_engine = False
     """Whether result and fuel are the same on every engine."""
     other_engines = (

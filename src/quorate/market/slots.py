@@ -7,7 +7,7 @@ if it cannot overlap a reservation of its slot. *Stoppable* jobs get the rest, a
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
 from quorate.market.reservations import count_peak_reserved
@@ -96,6 +96,16 @@ def _plan_stoppable(room: int, jobs: Sequence[SlotUser], drains: bool, found: Mo
         elif room > 0:
             found.start[job.key] = min(room, job.elements)
             room -= found.start[job.key]
+
+
+def choose_next_user(slots: int, held: Counter[bytes], waiting: Collection[bytes]) -> bytes | None:
+    """Return which of the `waiting` users may pass a job to the engine now, if any. `held` counts the jobs that each
+    user has there, and has no zeros. Among equals, the user who comes first in `waiting` is chosen."""
+    if not waiting:
+        return None
+    user = min(waiting, key=held.__getitem__)
+    share = max(1, slots // len({*held, *waiting}))
+    return user if held.total() < slots or held[user] < share else None
 
 
 def free_for(slots: int, kept: Mapping[bytes, Hold], jobs: Sequence[SlotUser], wanted: Hold, now_ms: int) -> int:

@@ -22,6 +22,7 @@ from quorate.model.market.friends import Tab, Vouched
 from quorate.model.market.preemption import KeepMachines, MachinesKept, Stopping
 from quorate.model.market.request_for_offers import AskReply
 from quorate.model.market.score_feed import AskScores, ScoreNews
+from quorate.model.market.slot_queue import AskQueue, QueueNews
 from quorate.model.network_membership import AskMembers, Joined, MemberNews, Removed
 from quorate.model.networks.governance import GovernorsChanged, ProposalChanged
 from quorate.model.networks.node_departure import AskObligations, Goodbye, Obligations
@@ -102,6 +103,7 @@ _PLAIN: tuple[type[Value], ...] = (
     AskNotes,
     AskObligations,
     AskOffer,
+    AskQueue,
     AskStanding,
     AskTickets,
     AskVoucher,
@@ -118,6 +120,7 @@ _PLAIN: tuple[type[Value], ...] = (
     Opening,
     Proven,
     Pulse,
+    QueueNews,
     AskReply,
     Started,
     Stopping,

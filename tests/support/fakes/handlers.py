@@ -469,6 +469,9 @@ class BoxedHandler:
             raise UnknownJob(f"no job {job.hex()[:16]} here", field="job")
         return self.jobs[job]
 
+    async def refresh_waits(self, states) -> None:
+        """No job waits for a slot here."""
+
     async def once_saved(self, state: JobState) -> JobState:
         return state
 

@@ -47,7 +47,7 @@ def test_members_that_return_go_on_although_the_time_limit_of_their_first_run_ha
             await asyncio.gather(*(computer.kill() for computer in members[:3]))
             await asyncio.sleep(200)
             view = await world.customers[0].status(job)
-            assert view.line == "waiting for providers to return (1/4 providers replied, 3 offline)"
+            assert view.line.startswith("waiting for providers to return (3 of 4 offline; length unknown, gives up")
             await asyncio.gather(*(computer.start() for computer in members[:3]))
             await asyncio.sleep(70)
         assert await world.result(job) == output(GIVEN)

@@ -537,6 +537,16 @@ export interface AskPrepared {
 }
 
 /**
+ * A node asks how long a new job with a program of this `kind` would wait or, if `kind` is empty, which of the node's
+ * jobs are waiting. `user` is the new job's requester, and is named only if it already has jobs there.
+ */
+export interface AskQueue {
+  readonly type: "ask_queue";
+  readonly kind: string;
+  readonly user: Uint8Array | null;
+}
+
+/**
  * Asks a member to run a read on a state with at least `least` messages. With `again`, the member repeats another
  * member's read at the same state and time. `nonce` seeds the app's random numbers.
  */
@@ -3738,6 +3748,25 @@ export interface Pulse {
 }
 
 /**
+ * The response to `question`: the estimate for the new job, or else the asking node's waiting `jobs`.
+ */
+export interface QueueNews {
+  readonly type: "queue_news";
+  readonly question: AskQueue;
+  readonly new_job: SlotEstimate | null;
+  readonly jobs: ReadonlyArray<QueuedJob>;
+}
+
+/**
+ * A job that waits for one of a provider's slots.
+ */
+export interface QueuedJob {
+  readonly type: "queued_job";
+  readonly agreement: Uint8Array;
+  readonly estimate: SlotEstimate;
+}
+
+/**
  * A request for a price quote. In `core`, the keys and the nonce may be zero. `program` is the plan of a job on secret
  * shares, and otherwise empty. `input_bytes` is the size of the input as it will be sent; it affects only a function's
  * price, and may otherwise be 0. `colluders_per_mille` is the assumed share of colluding providers.
@@ -4746,6 +4775,16 @@ export interface SlotEntry {
   readonly outcomes: ReadonlyArray<MessageOutcome>;
   readonly head: ServiceHead;
   readonly agreed: AgreedSlot | null;
+}
+
+/**
+ * A provider's estimate of how long a job waits for a slot. `wait_ms` is 0 if a slot is free, and None if the job
+ * waits for an unknown time. With `is_by_limits`, it assumes that a job of unknown length runs to its time limit.
+ */
+export interface SlotEstimate {
+  readonly type: "slot_estimate";
+  readonly wait_ms: number | null;
+  readonly is_by_limits: boolean;
 }
 
 /**
@@ -6142,7 +6181,9 @@ export interface JobList {
  * runs_failed: How many runs of a `completed` array, or calls of a `map`, have failed. Only a client that can open the
  * result knows that. It is None otherwise, and for other jobs. runs: The number of runs or calls among which
  * `runs_failed` were counted, or None. away: How many providers of this round are offline, and keep their places until
- * they return. is_split: Whether the providers of the latest round have revealed different results.
+ * they return. is_split: Whether the providers of the latest round have revealed different results. wait: What the job
+ * waits for, and for about how long. It is None unless a provider reports that it has no free slot, or too few are
+ * online. Providers report that from protocol 14 on.
  */
 export interface JobView {
   readonly job: string;
@@ -6199,6 +6240,7 @@ export interface JobView {
   readonly runs: bigint | null;
   readonly away: number;
   readonly is_split: boolean;
+  readonly wait: Wait | null;
 }
 
 /**
@@ -6802,7 +6844,8 @@ export interface Quotas {
  * The part of `least_micro` that pays for a proof of the run. proving_most_micro: The part of `most_micro` that pays
  * for a proof of the run. surety_micro: How much the bond that the job specifies exceeds `bond_micro`.
  * bond_fees_micro: What that additional bond costs, on top of the escrow. seals_program: Whether the compiled program
- * or the model is encrypted. A script is part of the input instead.
+ * or the model is encrypted. A script is part of the input instead. wait: Whether the job would wait for a slot, and
+ * for about how long. It is None if the providers have not said so, as on networks before protocol 14.
  */
 export interface Quote {
   readonly error: string;
@@ -6836,6 +6879,7 @@ export interface Quote {
   readonly surety_micro: bigint;
   readonly bond_fees_micro: bigint;
   readonly seals_program: boolean;
+  readonly wait: Wait | null;
 }
 
 /**
@@ -7292,7 +7336,26 @@ export interface ValidatorView {
 }
 
 /**
- * One way to buy a job, named as for `--buy`. The job starts after `starts_in_ms` at the latest.
+ * What a job waits for, or would wait for if it were submitted now. Estimates are unverified claims of providers.
+ * Attributes: cause: `slot` if too few of its providers have a free slot, `offline` if too few are online, or else
+ * empty. busy: How many of the `providers` report that they have no free slot for the job. providers: The number of
+ * the job's providers. In a quote, the number of candidates that have responded. limit_ms: How much longer the job may
+ * wait before it fails, in milliseconds. estimate_ms: In how many milliseconds enough providers will have a slot, or
+ * None if that is not known. is_by_limits: Whether the estimate assumes that other jobs run until their time limits,
+ * so that the wait may be much shorter.
+ */
+export interface Wait {
+  readonly cause: "" | "offline" | "slot";
+  readonly busy: number;
+  readonly providers: number;
+  readonly limit_ms: bigint;
+  readonly estimate_ms: bigint | null;
+  readonly is_by_limits: boolean;
+}
+
+/**
+ * One way to buy a job, named as for `--buy`. Its providers are chosen within `starts_in_ms`. It may then still wait
+ * for their slots, as `Quote.wait` says.
  */
 export interface WayLine {
   readonly way: string;
@@ -7351,6 +7414,7 @@ export interface Nouns {
   ask_outlook: AskOutlook;
   ask_pieces: AskPieces;
   ask_prepared: AskPrepared;
+  ask_queue: AskQueue;
   ask_read: AskRead;
   ask_read_notes: AskReadNotes;
   ask_release: AskRelease;
@@ -7539,6 +7603,8 @@ export interface Nouns {
   propose: Propose;
   proven: Proven;
   pulse: Pulse;
+  queue_news: QueueNews;
+  queued_job: QueuedJob;
   quote_request: QuoteRequest;
   read_notes: ReadNotes;
   read_passed: ReadPassed;
@@ -7597,6 +7663,7 @@ export interface Nouns {
   slashed: Slashed;
   slot_drafted: SlotDrafted;
   slot_entry: SlotEntry;
+  slot_estimate: SlotEstimate;
   slot_lead: SlotLead;
   slot_opened: SlotOpened;
   slot_ran: SlotRan;

@@ -109,7 +109,9 @@ async def wait(handler: JobHandler, caller: Caller, request: Await) -> JobList:
 @REQUESTER.endpoint("GET", "/v1/jobs/{job}", Scope.JOBS_READ)
 async def status(handler: JobHandler, caller: Caller, request: JobName) -> JobView:
     """Returns the state of one job."""
-    return handler.view(await handler.once_saved(find_job(handler, caller, request)))
+    state = find_job(handler, caller, request)
+    await handler.refresh_waits((state,))
+    return handler.view(await handler.once_saved(state if state.ended_ms else handler.state(state.job_id)))
 
 
 @REQUESTER.endpoint("GET", "/v1/jobs/{job}/live", Scope.RESULTS_READ)

@@ -83,7 +83,9 @@ async def events(handler: JobHandler, caller: Caller, request: JobEventPlace) ->
 @REQUESTER.endpoint("GET", "/v1/jobs/{job}/timeline", Scope.JOBS_READ, weight=2)
 async def timeline(handler: JobHandler, caller: Caller, request: JobName) -> Timeline:
     """Returns the steps of a job with their times, who ran it, how they voted, and what they were paid."""
-    return handler.watch.timeline(find_job(handler, caller, request))
+    state = find_job(handler, caller, request)
+    await handler.refresh_waits((state,))
+    return handler.watch.timeline(state)
 
 
 @REQUESTER.endpoint("GET", "/v1/counts", Scope.JOBS_READ, weight=10)

@@ -141,7 +141,7 @@ def _print_view(
     render.say(f"state: {view.line}")
     if is_joint(view):
         render.say(f"shares: {operators_line(client.operators_of(view.job), 'hold them')}")
-    if seen and seen.members:
+    if seen and seen.members and not view.wait_line:  # heartbeats report a wait for a slot as "preparing"
         render.say(f"work: {work_line(seen)}")
     if error:
         render.say(f"error: {error.message}" + (f"; fix: {error.fix}" if error.fix else ""))

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from datetime import datetime
 
 from quorate.api.error_codes import error_named
-from quorate.cli.jobs.run_summary import favour_line
+from quorate.cli.jobs.run_summary import describe_quoted_wait, favour_line
 from quorate.cli.terminal import render
 from quorate.client.formatting.units import odds
 from quorate.errors import QuorateError, cause_and_fix
@@ -97,7 +97,7 @@ def print_short_quote(found: Quote, *, as_friend: bool = False) -> None:
     if found.error:
         _print_left_out(found)
         return
-    _print_ways(found.ways)
+    _print_ways(found)
     if found.is_here:
         render.say_field("price", "free: it runs here, unless you pass --away or --buy, or request a proof")
         render.say_field("who sees", " ".join(found.who_sees))
@@ -126,7 +126,7 @@ def print_quote(found: Quote, *, as_friend: bool = False, kind: str = "") -> Non
     if found.is_here:
         print_short_quote(found)
         return
-    _print_ways(found.ways)
+    _print_ways(found)
     if not found.error:
         for name, text in _price_rows(found, as_friend):
             is_unused = name == "engine" and kind in WITHOUT_ENGINE
@@ -159,19 +159,28 @@ def _print_checks(found: Quote) -> None:
         render.say_field("" if place else "checks", line)
 
 
-def _print_ways(ways: tuple[WayLine, ...]) -> None:
+def _print_ways(found: Quote) -> None:
+    """Print the ways to buy the job, and its wait if the providers are busy."""
     rows = [
         (
             row.way,
             ("~" if row.is_estimate else "") + _format_range(row.least_micro, row.most_micro),
-            f"within {row.starts_in_ms / 1000:g} s" if row.starts_in_ms else "now",
+            _describe_start(row, found),
             row.note,
         )
-        for row in ways
+        for row in found.ways
     ]
     if rows:
         render.say_table(("way", "credits", "starts", "note"), rows)
         render.say("")
+    if wait := describe_quoted_wait(found):
+        render.say_field("waits", wait)
+
+
+def _describe_start(row: WayLine, found: Quote) -> str:
+    if row.way != "here" and (found.wait is None or found.wait.cause):
+        return "when a slot is free"
+    return f"within {row.starts_in_ms / 1000:g} s" if row.starts_in_ms else "now"
 
 
 def print_tiers(title: str, cells: Mapping[str, str]) -> None:

@@ -182,13 +182,12 @@ class LiveDisplay:
             each = " for each run" if view.elements > 1 else ""
             more = f"of at most {render.duration(view.run_ms_max)}{each}  {more}".strip()
         total = view.replicas if view.round and not view.ended else None
-        self._progress.update(
-            self._task, description=self._work or view.progress_line, total=total, completed=view.replied, more=more
-        )
+        description = view.wait_line or self._work or view.progress_line
+        self._progress.update(self._task, description=description, total=total, completed=view.replied, more=more)
 
     def show_work(self, line: str) -> None:
         self._work = line
-        if line:
+        if line and not (self._view and self._view.wait_line):
             self._progress.update(self._task, description=line)
 
     def note(self, text: str) -> None:

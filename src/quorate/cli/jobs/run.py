@@ -263,6 +263,9 @@ def submit_draft(draft: Draft, options: JobOptions, key: str, output: OutputOpti
         if output.json:
             render.say_json(_job_as_data(job, sent) | client.sender_facts())
             return 0
+        if sent.is_here and not draft.is_here:
+            stays = "the job stays on your own node, and runs only while that is up; --away sends a job to providers"
+            render.note_field("here", stays)
         render.note_field("next", f"quorate status {render.short(job)} --watch")
         render.say(job)
         return 0

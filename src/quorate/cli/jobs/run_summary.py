@@ -93,7 +93,7 @@ def repeat_date_note() -> None:
 
 
 def announce(draft: Draft, quote: Quote) -> None:
-    """Print what is sent, who can read it and, if it is informative, the highest price."""
+    """Print what is sent, who can read it and, if they are informative, the highest price and the wait for a slot."""
     announce_packages(draft)
     if draft.is_here:
         return
@@ -124,6 +124,13 @@ def announce(draft: Draft, quote: Quote) -> None:
         render.note_field("split", cut_line(draft.split.terms))
     if limit_matters(draft):
         render.note_field("price", favour_line(quote) if is_favour(draft) else price_line(quote))
+    if wait := describe_quoted_wait(quote):
+        render.note_field("waits", wait)
+
+
+def describe_quoted_wait(quote: Quote) -> str:
+    """Describe the job's wait for a slot, or return "" if none is expected."""
+    return f"for a slot ({quote.wait.summary})" if quote.wait and quote.wait.cause else ""
 
 
 def announce_packages(draft: Draft) -> None:

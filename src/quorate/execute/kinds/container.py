@@ -36,6 +36,7 @@ TIME = "A container is billed by the processor time that its providers report: t
 
 class ContainerKind(ProgramKind):
     word = CONTAINER
+    slot_group = "containers"
     suffix = ".tar"
     profiles: tuple[str, ...] = (COMMAND, REPEATABLE)
     any_engine = True  # members may run different engines
@@ -115,6 +116,7 @@ class PinnedContainerKind(ContainerKind):
     is real. `any_engine` is off: a protocol 9 ledger lacks this kind, so it requires one engine for all members."""
 
     word = PINNED_CONTAINER
+    slot_group = "containers"
     profiles = (REPEATABLE,)
     any_engine = False
     caveats = (PINS, TIME)

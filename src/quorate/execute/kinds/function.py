@@ -25,6 +25,7 @@ class FunctionKind(ProgramKind):
     """An installed function, whose *build* is its files' digest. Loading tests it, so this kind has no self-test."""
 
     word = FUNCTION
+    slot_group = "warm workers"
     suffix = ".txt"
     has_own_prices = True
     profiles = (PURE, REPEATABLE)

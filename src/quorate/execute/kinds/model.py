@@ -23,6 +23,7 @@ class ModelKind(ProgramKind):
     """An ONNX model. Its self-test is in `execute/models/selftest.py`."""
 
     word = MODEL
+    slot_group = "warm workers"
     suffix = ".onnx"
     profiles = (PURE,)
     runs_in_enclave = True

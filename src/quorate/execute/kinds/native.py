@@ -24,6 +24,7 @@ class NativeKind(ProgramKind):
     engine, but `any_engine` is off: a ledger of protocol 9 lacks this kind, and so requires members of one engine."""
 
     word = NATIVE
+    slot_group = "scripts"
     suffix = ".py"
     profiles = (COMMAND,)
     reads_data = True

@@ -20,6 +20,7 @@ class PlanKind(ProgramKind):
     load numpy or cannot jail itself, the provider withdraws this capability from its offer."""
 
     word = "plan"
+    slot_group = "sessions"
     suffix = ".py"
     profiles = (PURE,)
     any_engine = True

@@ -10,6 +10,7 @@ from quorate.model.job_parts.model_split import SplitTerms
 from quorate.model.nodes.node_problems import NodeProblem
 from quorate.model.offer import DeviceClass, Offer
 from quorate.model.outcome import ENDINGS
+from quorate.model.responses.waits import Wait
 from quorate.model.runs.live_log import StreamName
 from quorate.model.serialization.codec import Value
 from quorate.model.units import Count, Small
@@ -91,6 +92,8 @@ class JobView(msgspec.Struct, frozen=True):
         runs: The number of runs or calls among which `runs_failed` were counted, or None.
         away: How many providers of this round are offline, and keep their places until they return.
         is_split: Whether the providers of the latest round have revealed different results.
+        wait: What the job waits for, and for about how long. It is None unless a provider reports that it has no free
+            slot, or too few are online. Providers report that from protocol 14 on.
     """
 
     job: str
@@ -147,6 +150,7 @@ class JobView(msgspec.Struct, frozen=True):
     runs: int | None = None
     away: Small = 0
     is_split: bool = False
+    wait: Wait | None = None
 
     def __post_init__(self) -> None:
         """`phase` equals `doing`. A node of release 0.2.0 omits it."""
@@ -225,7 +229,7 @@ class JobView(msgspec.Struct, frozen=True):
         if self.ended or not self.round:
             return self.doing
         what = "results revealed" if self.doing == VERIFYING else "providers replied"
-        return f"{self.doing} ({self.replied}/{self.replicas} {what}{self._away_text})"
+        return self.wait_line or f"{self.doing} ({self.replied}/{self.replicas} {what}{self._delays_text})"
 
     @property
     def progress_line(self) -> str:
@@ -233,11 +237,22 @@ class JobView(msgspec.Struct, frozen=True):
         if self.ended or not self.round:
             return self.doing
         what = "results shown" if self.doing == VERIFYING else "providers done"
-        return f"{self.doing} ({self.replied} of {self.replicas} {what}{self._away_text})"
+        return self.wait_line or f"{self.doing} ({self.replied} of {self.replicas} {what}{self._delays_text})"
 
     @property
-    def _away_text(self) -> str:
-        return f", {self.away} offline" if self.away else ""
+    def wait_line(self) -> str:
+        """What the job waits for, such as `waiting for a slot (4 of 4 providers busy; about 12 min)`, or an empty
+        string if enough of its providers can work."""
+        if self.wait is None or not self.wait.cause:
+            return ""
+        if self.wait.cause == "offline":
+            return f"waiting for providers to return ({self.away} of {self.replicas} offline; {self.wait.length})"
+        return f"waiting for a slot ({self.wait.summary})"
+
+    @property
+    def _delays_text(self) -> str:
+        offline = f", {self.away} offline" if self.away else ""
+        return offline + (f", {self.wait.busy} waiting for a slot" if self.wait and self.wait.busy else "")
 
 
 class MemberPulse(msgspec.Struct, frozen=True):
@@ -430,7 +445,8 @@ class TierLine(msgspec.Struct, frozen=True):
 
 
 class WayLine(msgspec.Struct, frozen=True):
-    """One way to buy a job, named as for `--buy`. The job starts after `starts_in_ms` at the latest."""
+    """One way to buy a job, named as for `--buy`. Its providers are chosen within `starts_in_ms`. It may then
+    still wait for their slots, as `Quote.wait` says."""
 
     way: str
     least_micro: int
@@ -476,6 +492,8 @@ class Quote(msgspec.Struct, frozen=True, kw_only=True):
         surety_micro: How much the bond that the job specifies exceeds `bond_micro`.
         bond_fees_micro: What that additional bond costs, on top of the escrow.
         seals_program: Whether the compiled program or the model is encrypted. A script is part of the input instead.
+        wait: Whether the job would wait for a slot, and for about how long. It is None if the providers have not said
+            so, as on networks before protocol 14.
     """
 
     error: str
@@ -509,6 +527,7 @@ class Quote(msgspec.Struct, frozen=True, kw_only=True):
     surety_micro: int = 0
     bond_fees_micro: int = 0
     seals_program: bool = False
+    wait: Wait | None = None
 
 
 class DeploymentQuote(msgspec.Struct, frozen=True):

@@ -30,6 +30,7 @@ from quorate.model.effects import Bill, Check, Effect, Fetch, Post, Prove, Run, 
 from quorate.model.enclave import EnclaveChallenge
 from quorate.model.history.ledger_events import WindowsOpened
 from quorate.model.job_parts.dataset import DataUse
+from quorate.model.market.slot_queue import AskQueue
 from quorate.model.networks.node_departure import Obligations
 from quorate.model.nodes.node_problems import NodeProblem
 from quorate.model.offer import FunctionOffer, Offer
@@ -75,6 +76,7 @@ from quorate.node.roles.provider.runtime_recompiler import recompile_runtimes
 from quorate.node.roles.provider.selling.bids import Answers
 from quorate.node.roles.provider.selling.channels import PayeeChannels
 from quorate.node.roles.provider.selling.prices import OwnPrices
+from quorate.node.roles.provider.selling.queue_reports import QueueReports
 from quorate.node.roles.provider.selling.sale_modes import SaleModes
 from quorate.node.roles.provider.stale_leases import StaleLeases
 from quorate.node.roles.provider.storage_queue import StorageQueue
@@ -130,6 +132,7 @@ class Provider(Role):
         self.pulses = JobHeartbeats(
             node, self.leases.live, lambda key: self.runs.glimpse(key), lambda key: self.runs.is_fetching(key)
         )
+        self._queue_reports = QueueReports(node, self.leases.live, lambda: self.runs.holds)
         self._storage = node.part(StorageQueue)
         node.data.needs.append(self._data_in_use)
         node.package_sources.append(partial(answer_requester, node.data))
@@ -271,6 +274,7 @@ class Provider(Role):
         return {
             AskOffer: lambda message, turn: self.publisher.asked(message, turn),
             AskLog: self.pulses.asked,
+            AskQueue: self._queue_reports.respond,
             **({EnclaveChallenge: self.enclave.challenged} if self.enclave else {}),
             **self.answers.message_handlers(),
             Brief: self._on_brief,

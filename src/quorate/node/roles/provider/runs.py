@@ -115,7 +115,7 @@ class Runs:
         enclave: EnclaveHost | None,
     ) -> None:
         self.arrays = arrays
-        self.holds = SlotScheduler(node, arrays)  # gives slots to runs
+        self.holds = SlotScheduler(node, arrays, resources.cores.cores)  # gives slots to runs
         self.enclave = enclave
         self.wheels = MemberWheels(node, resources.native) if resources.native else None
         self._awaiting_data: set[bytes] = set()
@@ -299,6 +299,7 @@ class Runs:
         key, loop = state.agreement_id, asyncio.get_running_loop()
         if self.arrays.is_running(key) or (self.enclave and key in self.enclave.running):
             self._notify(key, lease.Running())
+            self.holds.note_start(key)
             if state.is_paid_by_use:
                 self._meters[key] = UseMeter(state.job.core, partial(self.arrays.glimpse, key), waited_until_s)
             if state.bills_crashes_by_use:

@@ -59,7 +59,7 @@ class JobEventRecorder:
 def _get_visible_fields(state: JobState) -> tuple[object, ...]:
     """Return the fields that the job's view depends on. Timers are left out, so that retries wake no reader."""
     slots = state.current.slots if state.rounds else ()
-    members = [(slot.started_ms, slot.committed_ms, slot.opened_ms, slot.gone) for slot in slots]
+    members = [(slot.started_ms, slot.committed_ms, slot.opened_ms, slot.gone, slot.away_ms) for slot in slots]
     return state.stage, state.ended_ms, state.error, state.detail, len(state.wraps), state.notes, members
 
 

@@ -317,10 +317,16 @@ class JobHandler:
         return self._requester.history.beginning(text)
 
     async def page(self, accounts: Accounts, wanted: JobFilter, after: bytes, limit: int) -> JobList:
+        await self.refresh_waits(self._requester.history.unsettled(accounts))
         return await self._requester.history.page(accounts, wanted, after, limit, partial(self.view, notes=False))
 
+    async def refresh_waits(self, states: Iterable[JobState]) -> None:
+        """Ask the providers how long these jobs will still wait for slots, so that the next views can say it."""
+        await self._requester.queues.refresh(states)
+
     def view(self, state: JobState, *, notes: bool = True) -> JobView:
-        view = views.view_of(state, self._node.ports.clock.now_ms(), notes=notes)
+        wait = self._requester.queues.describe_wait(state)
+        view = views.view_of(state, self._node.ports.clock.now_ms(), notes=notes, wait=wait)
         if state.stage == "settling" and state.ending in ("cancelled", "failed", "timed_out"):
             estimate = estimate_cancelled_cost if state.ending == "cancelled" else estimate_failed_cost
             with contextlib.suppress(NoNetwork):  # a restored node may lack the offers
@@ -420,7 +426,8 @@ class JobHandler:
         panel = self._requester.contracts.panel_prices(call.contract) if call else None
         now_ms = self._node.ports.clock.now_ms()
         found = self._requester.market.quote(request, self._jobs.live.values(), now_ms, panel or ())
-        return replace(found, ways=list_purchase_modes(request.core, found, self._requester.asks.won_per_mille))
+        ways = list_purchase_modes(request.core, found, self._requester.asks.won_per_mille)
+        return replace(found, ways=ways, wait=await self._requester.queues.quote_wait(request.core, found))
 
     def overview(self) -> NetworkView:
         found = views.overview(self._node, self._requester.market, len(self._jobs.live))

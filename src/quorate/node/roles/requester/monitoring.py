@@ -41,6 +41,8 @@ from quorate.verify.methods import method_of
 
 QUIET_S = 15
 """The interval between keep-alive events on a stream."""
+WAIT_POLL_S = 2
+"""How often the stream of one job asks the providers that have not started it how long it will wait."""
 GATHER_S = 0.05
 """The time for which a stream of many jobs lets changes accumulate, since it sends only each job's last change."""
 _NOTHING = MicroCredits(0)
@@ -58,15 +60,22 @@ class MonitoringHandler:
     async def events(self, job: JobId, seen: str) -> AsyncGenerator[JobChange, None]:
         """Yield the job's view whenever it differs from the version `seen`, until the job is settled."""
         last = None
+        queues = self._requester.queues
         with self._streaming():
             while (last is None or last.stage != "done") and (state := self._get_saved_state(job)):
                 if state is not last:
                     last = state
-                    view = view_of(state, self._now_ms())
+                    if self._node.now() >= state.stage_ms + 1000 * WAIT_POLL_S:  # most jobs have started by then
+                        await queues.refresh((state,))
+                    view = self._build_view(state)
                     if (version := version_of(view)) != seen:
                         yield JobChange(seen := version, view)
-                elif not await self._feed.next_change((job,), QUIET_S):
+                elif not await self._feed.next_change((job,), WAIT_POLL_S if queues.may_be_queued(state) else QUIET_S):
+                    last = None  # its wait may have changed, which is no part of the state
                     yield JobChange(seen)
+
+    def _build_view(self, state: JobState, *, notes: bool = True) -> JobView:
+        return view_of(state, self._now_ms(), notes=notes, wait=self._requester.queues.describe_wait(state))
 
     def changes(self, accounts: Accounts, after: int | None) -> AsyncGenerator[JobChange, None]:
         """Return a stream of the newest view of each job that changes after the cursor `after`, or from now on. An
@@ -95,7 +104,7 @@ class MonitoringHandler:
                 batch, cursor = self._feed.after(cursor, accounts)
                 for mark, job in batch:
                     if state := self._get_saved_state(job):
-                        yield JobChange(f"{mark:016x}", view_of(state, self._now_ms(), notes=False))
+                        yield JobChange(f"{mark:016x}", self._build_view(state, notes=False))
                     await asyncio.sleep(0)
                 if not self._feed.is_beyond(cursor):
                     topics = (EVERY_JOB,) if accounts is None else tuple(accounts)
@@ -121,7 +130,7 @@ class MonitoringHandler:
         left_ms = explain(state, now_ms).clock_left_ms
         method = method_of(state.terms.proof) if state.agreement else None
         return Timeline(
-            job=self._requester.juries.shown(view_of(state, now_ms)),
+            job=self._requester.juries.shown(self._build_view(state)),
             now_ms=now_ms,
             deadline_ms=now_ms + left_ms if left_ms else 0,
             trace=trace_id(state.job_id).hex(),
@@ -234,8 +243,10 @@ class MonitoringHandler:
 
 
 def version_of(view: JobView) -> str:
-    """Return a version string that changes whenever the view does, ignoring the elapsed time."""
-    return digest("job view", pack(msgspec.structs.replace(view, elapsed_ms=0))).hex()[:16]
+    """Return a version string that changes whenever the view does, ignoring the elapsed time. A wait counts only
+    with its rounded times."""
+    shown = pack(msgspec.structs.replace(view, elapsed_ms=0, wait=None))
+    return digest("job view", shown + view.line.encode()).hex()[:16]
 
 
 def _escrow_micro(state: JobState) -> MicroCredits:

@@ -43,6 +43,7 @@ from quorate.model.dispute import Refuted
 from quorate.model.effects import Bill, Cover, Effect, Fetch, FindOffers, Keep, Post, Run, Send, Stop, VerifyProof
 from quorate.model.enclave import MemberEvidence
 from quorate.model.market.preemption import Stopping
+from quorate.model.market.slot_queue import QueueNews
 from quorate.model.networks.node_departure import Obligations
 from quorate.model.nodes.node_problems import NodeProblem
 from quorate.model.offer import DeviceClass, Offer
@@ -66,6 +67,7 @@ from quorate.node.roles.requester.buying.credentials import Presentations
 from quorate.node.roles.requester.buying.local_reputation import LocalReputation
 from quorate.node.roles.requester.buying.market_state import MarketState
 from quorate.node.roles.requester.buying.offers import Offers
+from quorate.node.roles.requester.buying.provider_queues import ProviderQueues
 from quorate.node.roles.requester.buying.provider_search import Finder
 from quorate.node.roles.requester.buying.reservations import ReservationHandler, sellers
 from quorate.node.roles.requester.buying.spot_checks import SpotMarks
@@ -164,6 +166,7 @@ class Requester(Role):
         self._friends = node.part(Friends)
         self._friends.on_tab = self.offers.follow
         self.challenges = EvidenceHandler(node, self.jobs.live)
+        self.queues = ProviderQueues(node, self.jobs.live)
         self.blob_access = BlobAccess(self.jobs.live, node.expiry_index, node.now())
         self.history = JobHistory(self.jobs, node.ports.store, self.lost)
         self.juries = Juries(node, self.history.get)
@@ -264,6 +267,7 @@ class Requester(Role):
             **self.juries.message_handlers(),
             ForwardOpening: self._forward_opening,
             Pulse: self._on_pulse,
+            QueueNews: self.queues.take,
             MemberEvidence: self._on_evidence,
             LogPart: self._on_log_part,
             **self.asks.message_handlers(),

@@ -26,6 +26,7 @@ from quorate.jobs.requester.timeouts import ADVICE, name_running_timeout
 from quorate.model.agreement import Agreement, Roster
 from quorate.model.outcome import Delivered, Outcome, Receipt, ending_of
 from quorate.model.responses.views import VERIFYING, JobView, NetworkView, NoteView, SpotMark
+from quorate.model.responses.waits import Wait
 from quorate.model.signing.identity import KeyBundle
 from quorate.model.signing.signed_statements import Proven, Signed
 from quorate.model.submission import Draw, Draws
@@ -216,7 +217,7 @@ def overview(node: Node, market: MarketState, jobs_open: int) -> NetworkView:
     )
 
 
-def view_of(state: JobState, now_ms: Millis, *, notes: bool = True) -> JobView:
+def view_of(state: JobState, now_ms: Millis, *, notes: bool = True, wait: Wait | None = None) -> JobView:
     job = state.value
     terms = state.terms if state.agreement else None
     ended = bool(state.ended_ms)
@@ -271,6 +272,7 @@ def view_of(state: JobState, now_ms: Millis, *, notes: bool = True) -> JobView:
         contract=job.core.call.contract.hex() if job.core.call else "",
         away=sum(bool(slot.away_ms) for slot in state.current.live) if state.stage == "round" else 0,
         is_split=_is_split(state),
+        wait=wait,
     )
 
 

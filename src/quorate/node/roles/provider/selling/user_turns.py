@@ -11,6 +11,8 @@ import asyncio
 from collections import Counter
 from typing import NamedTuple
 
+from quorate.market.slots import choose_next_user
+
 
 class _Waiter(NamedTuple):
     user: bytes
@@ -39,6 +41,14 @@ class UserTurns:
     def is_waiting(self, key: bytes) -> bool:
         return key in self._waiters
 
+    def list_entered(self) -> list[bytes]:
+        """Return the keys of the jobs that have had their turn, in that order."""
+        return list(self._entered)
+
+    def list_queues(self) -> dict[bytes, list[bytes]]:
+        """Return the keys of each user's waiting jobs. The user who was served last comes last."""
+        return {user: list(queue) for user, queue in self._queues.items()}
+
     def leave(self, key: bytes) -> None:
         """Free the job's slot, or end its wait."""
         self._entered.pop(key, None)
@@ -58,12 +68,7 @@ class UserTurns:
     def _choose_user(self) -> bytes | None:
         """Return the user whose next job may enter now, if there is one."""
         self._queues = {user: queue for user, queue in self._queues.items() if queue}
-        if not self._queues:
-            return None
-        held = Counter(self._entered.values())
-        user = min(self._queues, key=held.__getitem__)
-        share = max(1, self._slots // len(held.keys() | self._queues.keys()))
-        return user if len(self._entered) < self._slots or held[user] < share else None
+        return choose_next_user(self._slots, Counter(self._entered.values()), self._queues.keys())
 
 
 def _wake(waiter: _Waiter) -> None:
