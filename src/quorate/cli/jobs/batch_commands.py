@@ -62,7 +62,7 @@ def describe_progress(progress: BatchProgress) -> str:
 def _find_error(batch: Batch, progress: BatchProgress) -> errors.QuorateError | None:
     """Return the reason why a batch that is over lacks results, or None if it has all."""
     if progress.state == "cancelled":
-        fix = "submit it again to run what is missing"
+        fix = f"{'call spawn_map' if progress.function else 'submit it'} again to run what is missing"
         return errors.JobCancelled("the batch was cancelled", field="job", fix=fix)
     if progress.error:
         return progress.error.rebuild()
@@ -99,6 +99,8 @@ def show_status(batch: Batch, *, watch: bool, is_json: bool) -> int:
         render.say(f"error: {render.printable(str(progress.error.rebuild()))}")
     render.say(f"paid: {_describe_payments(progress)}")
     render.say(f"results: {render.printable(progress.directory)}")
+    if progress.function:
+        render.say(f"values: {_describe_reading(progress)}")
     return 0
 
 
@@ -109,6 +111,11 @@ def _describe_payments(progress: BatchProgress) -> str:
     if progress.paid_micro and ESTIMATE_RUNS_MIN <= ended < progress.runs:
         line += f"; all runs would cost about {in_credits(progress.paid_micro * progress.runs // ended, rough=True)}"
     return line
+
+
+def _describe_reading(progress: BatchProgress) -> str:
+    """Return the Python expression that reads the values of a detached map."""
+    return f'{progress.function}.from_id("{progress.batch}").results()'
 
 
 def _watch(batch: Batch, *, is_json: bool) -> BatchProgress:
@@ -139,6 +146,8 @@ def show_result(batch: Batch, *, is_json: bool) -> int:
     if not progress.is_over:
         message = f"the batch has not ended: {describe_progress(progress)}"
         fix = f"wait for it with quorate status {batch.id} --watch; finished runs are already in {progress.directory}"
+        if progress.function:
+            fix = f"wait for it with quorate status {batch.id} --watch, or in Python: {_describe_reading(progress)}"
         raise errors.NotFinished(message, field="job", fix=fix)
     if is_json:
         payments = batch.read_payments()
@@ -147,9 +156,9 @@ def show_result(batch: Batch, *, is_json: bool) -> int:
     else:
         for note in progress.notes:
             render.note(render.printable(note))
-        files = f"{progress.done:,} of {render.plural(progress.runs, 'file')}"
+        files = f"{progress.done:,} of {render.plural(progress.runs, 'call' if progress.function else 'file')}"
         render.note_field("done", f"{files}; {in_credits(progress.paid_micro, rough=True)}")
-        render.say(render.printable(progress.directory))
+        render.say(_describe_reading(progress) if progress.function else render.printable(progress.directory))
     return _finish(batch, progress, is_json=is_json)
 
 

@@ -55,12 +55,17 @@ def _redraft(batch: Batch, order: BatchOrder) -> FileDrafts:
 def _feed(batch: Batch) -> None:
     from quorate.client.blocking import connect
     from quorate.client.each.batch_runs import BatchRuns
+    from quorate.client.each.call_runs import CallRuns
     from quorate.client.each.file_results import open_results
 
     drafts = None
     while batch_process.is_wanted(batch):
         try:
             order = batch.read_order()
+            if order.function:
+                with connect() as compute:
+                    CallRuns(batch).feed(compute, partial(batch_process.is_wanted, batch))
+                return
             drafts = drafts or _redraft(batch, order)
             with connect() as compute, open_results(drafts, Path(order.out) if order.out else None) as results:
                 BatchRuns(drafts, results, batch).feed(compute, partial(batch_process.is_wanted, batch))

@@ -169,6 +169,7 @@ async def write_result(
     if where.folder is not None and not saved and error is None:
         render.note_field("note", "the program created no file for --out; > FILE saves its standard output")
     _print_summary(found, view, notes, saved, ran=ran, has_failed=error is not None)
+    _note_call(client, view, parts)
     return ended(error, parts, where, output)
 
 
@@ -184,6 +185,13 @@ def _print_summary(
         render.note_field("saved", "; ".join(run_summary.files_parts(saved)))
     if found.check_line and not ran and not has_failed:
         render.note_field("result", found.check_line)
+
+
+def _note_call(client: Client, view: JobView, parts: Sequence[Element]) -> None:
+    if (name := client.name_of(view.job)).endswith("()"):  # the name of a function's job
+        from quorate.cli.jobs.call_notes import note_call_result
+
+        note_call_result(name.removesuffix("()"), view.job, parts)
 
 
 def _note_privacy(found: Result) -> None:

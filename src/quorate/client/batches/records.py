@@ -51,6 +51,9 @@ class BatchOrder(msgspec.Struct, frozen=True, kw_only=True):
     `words` are the program and its arguments, and `options` the job's options that were typed in `directory`. `results`
     is where the runs' files are saved. All jobs together cost at most `most_micro`, and one job with the full limits
     of a run at most `run_most_micro`, which is 0 if that is unknown.
+
+    A detached map has the name of its `function`, and no pattern or options. Its runs are calls, and `results` is the
+    batch's own directory.
     """
 
     name: str
@@ -66,6 +69,7 @@ class BatchOrder(msgspec.Struct, frozen=True, kw_only=True):
     has_budget: bool
     most_micro: int
     run_most_micro: int = 0
+    function: str = ""
 
 
 class StoredError(msgspec.Struct, frozen=True):
@@ -137,6 +141,7 @@ class BatchProgress(msgspec.Struct, frozen=True, kw_only=True):
     waits_for: str
     error: StoredError | None
     notes: tuple[str, ...]
+    function: str = ""
 
     @property
     def is_over(self) -> bool:
@@ -272,6 +277,7 @@ class Batch:
             waits_for=waits_for,
             error=activity.error,
             notes=activity.notes,
+            function=order.function,
         )
 
 

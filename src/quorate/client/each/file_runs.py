@@ -81,13 +81,13 @@ class StartedFiles(StartedPart):
     elements: Sequence[int]
 
 
-class _Runs(NamedTuple):
+class OpenedRuns(NamedTuple):
     result: Result
     elements: Sequence[Element]
     logs: Sequence[bytes]
 
 
-class FileRuns(PartWindow[StartedFiles, _Runs]):
+class FileRuns(PartWindow[StartedFiles, OpenedRuns]):
     """Runs the files at the indexes `missing`. `show` gets what the programs have logged, and notes about them."""
 
     def __init__(
@@ -282,13 +282,13 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
         names = (self._drafts.names[place] for place in places)
         self._journal.add(*(JournalEntry(name, key, 0, element=element) for element, name in enumerate(names)))
 
-    def _read(self, compute: Quorate, started: StartedFiles, result: Result) -> _Runs:
-        runs = _Runs(result, result.elements(), compute.element_logs(started.job))
+    def _read(self, compute: Quorate, started: StartedFiles, result: Result) -> OpenedRuns:
+        runs = OpenedRuns(result, result.elements(), compute.element_logs(started.job))
         if started.draft.origin and started.draft.origin.script:
             RunRecord(compute.origin_of(started.job), runs.elements).require_complete(None)
         return runs
 
-    def _accept(self, compute: Quorate, started: StartedFiles, runs: _Runs) -> list[Part]:
+    def _accept(self, compute: Quorate, started: StartedFiles, runs: OpenedRuns) -> list[Part]:
         result, elements, logs = runs
         view = compute.status(started.job)
         self.agreed.add(view.agreed)

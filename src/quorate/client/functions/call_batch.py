@@ -2,56 +2,105 @@
 
 from __future__ import annotations
 
+import os
 import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import Generic, TypeVar, Unpack
+from typing import TYPE_CHECKING, Generic, TypeVar, Unpack
 
 from quorate.client.blocking import connect
-from quorate.client.draft import Draft
 from quorate.client.formatting.run_endings import explain_lowered_fuel
 from quorate.client.functions.call_drafts import PackedCalls
-from quorate.client.functions.map_parts import MapParts
+from quorate.client.functions.map_parts import JobFacts, MapParts
 from quorate.client.functions.options import FunctionOptions, JobOptions
 from quorate.client.functions.return_values import MORE_OUTPUT_HERE, FunctionEnd, FunctionFailed, end_of_call
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.chunk_ends import CallRun
 from quorate.client.results.result_files import save_files
-from quorate.errors import InvalidField, JobError, QuorateError, WorldError
-from quorate.model.network import LIMITS_MAX
+from quorate.errors import InvalidField, JobError, QuorateError, UnsupportedMachine, WorldError
+from quorate.home.config import home_folder
 from quorate.model.outcome import Receipt
 from quorate.model.responses.views import JobView
+
+if TYPE_CHECKING:
+    from quorate.client.batches.records import Batch
+    from quorate.client.functions.stored_calls import BatchReader, JobReader
 
 R = TypeVar("R")
 
 
 class FunctionCalls(Generic[R]):
-    """A handle for calls that were started by `JobFunction.submit` or `JobFunction.submit_map`.
+    """A handle for calls that were started by `JobFunction.submit`, `submit_map` or `spawn_map`.
 
     Attributes:
-        jobs: The ids of all jobs started so far, including the parts of a large map and retries.
+        jobs: The ids of all jobs started so far, including the parts of a large map and retries. For a detached map,
+            the list has no particular order, and is updated when you wait for the calls or ask for `job`.
     """
 
     def __init__(
         self, calls: PackedCalls, options: FunctionOptions, class_named: Callable[[str], type] | None = None
     ) -> None:
+        self._prepare(calls.name, len(calls.inputs), options, class_named)
+        self._calls: PackedCalls | None = calls
+        self._begin(calls, range(self._count))
+
+    def _prepare(
+        self, name: str, count: int, options: FunctionOptions, class_named: Callable[[str], type] | None
+    ) -> None:
         self.jobs: list[str] = []
         self._class_named = class_named
-        self._calls = calls
-        self._name = calls.name
-        self._inputs = calls.inputs
+        self._calls = None
+        self._name = name
+        self._count = count
         self._options = options
         self._ends: dict[int, FunctionEnd] = {}
         self._arrivals: list[int] = []
         self._unsaved: list[tuple[list[int], RunRecord]] = []
         self._noted: set[str] = set()
-        self._parts: MapParts | None = None
-        self._begin(range(len(self._inputs)))
+        self._awaited: Sequence[int] = range(count)
+        self._parts: MapParts | BatchReader | JobReader | None = None
+        self._batch: Batch | None = None
+
+    @classmethod
+    def reopen(
+        cls, name: str, known_id: str, options: FunctionOptions, class_named: Callable[[str], type]
+    ) -> FunctionCalls[R]:
+        """Return a handle for the calls of the function `name` that have this id. For internal use."""
+        _require_posix("from_id")
+        from quorate.client.batches.records import find_batch
+        from quorate.client.functions import stored_calls
+
+        if not isinstance(known_id, str) or not known_id:
+            raise InvalidField(f"{known_id!r:.40} is not an id", field="id", fix="pass the attribute id of a handle")
+        handle: FunctionCalls[R] = cls.__new__(cls)
+        if batch := find_batch(known_id, home_folder(options.home or "")):
+            count = stored_calls.count_calls(batch, name)
+            handle._prepare(name, count, options, class_named)
+            handle._follow(batch, range(count))
+            return handle
+        job = stored_calls.find_call(known_id, name, options.home)
+        handle._prepare(name, 1, options, class_named)
+        handle.jobs.append(job)
+        handle._parts = stored_calls.JobReader(job, options, handle._store_results)
+        return handle
+
+    @property
+    def id(self) -> str:
+        """The id of a detached map's batch or of a single call's job, for `JobFunction.from_id` and commands."""
+        if self._batch:
+            return self._batch.id
+        if self._calls and self._calls.is_map:
+            message = "the values of this map can be read only by this program, so it has no id"
+            raise InvalidField(message, field="id", fix="start it with spawn_map")
+        return self.job
 
     @property
     def job(self) -> str:
         """The id of the newest job, for `Client` methods and for commands such as `quorate logs`."""
+        self._refresh_jobs()
+        if self._batch and not self.jobs:
+            raise InvalidField("the map has not started any job", field="job", fix=f"see quorate status {self.id}")
         if not self.jobs:
             raise InvalidField(
                 "the calls ran on this machine, so there is no job on a network",
@@ -59,6 +108,12 @@ class FunctionCalls(Generic[R]):
                 fix="omit the option `here`",
             )
         return self.jobs[-1]
+
+    def _refresh_jobs(self) -> None:
+        if self._batch:
+            from quorate.client.functions.stored_calls import list_jobs
+
+            self.jobs[:] = dict.fromkeys([*self.jobs, *list_jobs(self._batch)])
 
     def status(self) -> JobView:
         """Return the current state of the newest job. Other parts of the map may still be running or waiting."""
@@ -68,6 +123,8 @@ class FunctionCalls(Generic[R]):
     def cancel(self) -> JobView:
         """Cancel all jobs of these calls, and return the state of the newest one."""
         with connect(self._options.home) as compute:
+            if self._batch and not self._parts:  # all calls have ended
+                return compute.status(self.job)
             if self._parts and self._parts.has_parts:
                 self._parts.cancel(compute)
                 return compute.status(self.job)
@@ -90,9 +147,9 @@ class FunctionCalls(Generic[R]):
             InvalidField: This handle has several calls; use `results`.
             WorldError: The timeout expired. The job keeps running.
         """
-        if len(self._inputs) != 1:
+        if self._count != 1:
             raise InvalidField(
-                f"result() needs exactly one call, but this batch has {len(self._inputs)} calls",
+                f"result() needs exactly one call, but this batch has {self._count} calls",
                 field="result",
                 fix="use results()",
             )
@@ -163,24 +220,44 @@ class FunctionCalls(Generic[R]):
 
         Returns:
             This handle.
+
+        Raises:
+            InvalidField: The handle comes from `from_id`, so it does not have the arguments.
         """
+        if self._calls is None:
+            fix = "call the function again; for a detached map, call spawn_map again and retry on its handle"
+            raise InvalidField("a handle from from_id cannot start calls", field="retry", fix=fix)
         try:
             places: Sequence[int] = list(self.failed())
         except JobError:  # the whole job ended without a result
             places = self._awaited
         self._options = self._options.changed(options)
-        self._begin(places)
+        self._begin(self._calls, places)
         return self
 
-    def _begin(self, places: Sequence[int]) -> None:
+    def _begin(self, calls: PackedCalls, places: Sequence[int]) -> None:
         if not places:
             return
-        parts = MapParts(self._calls, places, self._options, self.jobs, self._store_results)
+        if calls.is_detached:
+            _require_posix("spawn_map")
+            from quorate.client.functions.detached_maps import start_map
+
+            self._follow(start_map(calls, self._options, self._batch, places if self._batch else ()), places)
+            return
+        parts = MapParts(calls, places, self._options, self.jobs, self._store_results)
         parts.begin()
         self._parts = parts
         self._awaited = places
         if self._options.here and not parts.has_parts:
             self._wait()
+
+    def _follow(self, batch: Batch, places: Sequence[int]) -> None:
+        from quorate.client.functions.stored_calls import BatchReader
+
+        self._batch = batch
+        self._parts = BatchReader(batch, set(places), self._options, self._store_results)
+        self._awaited = places
+        self._refresh_jobs()
 
     def _wait(self, timeout_s: float | None = None) -> None:
         """Wait for all calls and save their files. If no job gave a result, raise the first job's error. `finish` comes
@@ -190,6 +267,7 @@ class FunctionCalls(Generic[R]):
             pass
         if (parts := self._parts) is None:
             return
+        self._refresh_jobs()
         self._save_all()
         parts.finish()
         if not parts.ended_calls:
@@ -222,8 +300,7 @@ class FunctionCalls(Generic[R]):
         error.calls = self
         return FunctionEnd(None, error, "", "", {})
 
-    def _store_results(self, runs: dict[int, CallRun], record: RunRecord, draft: Draft) -> None:
-        is_native = draft.origin is not None and draft.origin.is_native
+    def _store_results(self, runs: dict[int, CallRun], record: RunRecord, facts: JobFacts) -> None:
         for line in record.notes(in_python=True):
             if line not in self._noted:
                 self._noted.add(line)
@@ -232,16 +309,15 @@ class FunctionCalls(Generic[R]):
         for place, (element, log) in runs.items():
             if place in self._ends and self._ends[place].error is None:  # stored before a Ctrl-C interrupted this loop
                 continue
-            name = self._name if len(self._inputs) == 1 else f"{self._name}, call {place}"
-            end = self._ends[place] = end_of_call(name, element, log, self._class_named, is_native=is_native)
+            name = self._name if self._count == 1 else f"{self._name}, call {place}"
+            end = self._ends[place] = end_of_call(name, element, log, self._class_named, is_native=facts.is_native)
             if end.error is None:
                 self._arrivals.append(place)
             else:
                 end.error.calls = self
-                if draft.hold == "shrunk" and element.status == "out_of_fuel":
+                if facts.is_shrunk and element.status == "out_of_fuel":
                     explain_lowered_fuel(end.error, "budget=")
-                is_capped = element.status == "output_limit" and draft.limits.output_bytes <= LIMITS_MAX.output_bytes
-                if is_capped and self._options.here:
+                if element.status == "output_limit" and facts.has_usual_output and self._options.here:
                     end.error.fix = MORE_OUTPUT_HERE
             sys.stdout.write(end.printed)
             sys.stderr.write(end.logged)
@@ -277,3 +353,9 @@ class FunctionCalls(Generic[R]):
             fix = "only an out= directory apart from your own files"
         if unsaved:
             print(f"quorate: {self._name} wrote {unsaved[0][:80]!r}; {fix} saves such files", file=sys.stderr)
+
+
+def _require_posix(method: str) -> None:
+    """Raise UnsupportedMachine on Windows, where the modules of batches cannot be imported."""
+    if os.name != "posix":
+        raise UnsupportedMachine(f"{method} needs the file locks of Linux or macOS", fix="use map, or run it in WSL")

@@ -13,13 +13,14 @@ import msgspec
 from quorate.client.blocking import Quorate
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import ARRAY_RUN_MS, Builder
-from quorate.client.drafting.defaults import AskedLimits, enough_operators
+from quorate.client.drafting.defaults import AskedLimits, Fitted, enough_operators
 from quorate.client.drafting.runtime_choice import packed_draft, unchosen_variants
 from quorate.client.functions.options import FunctionOptions
 from quorate.client.local.local_run import pack_for_this_machine
 from quorate.client.local.machine_limits import with_machine_limits
 from quorate.client.results.array_elements import packed, with_workspace
-from quorate.errors import AboveCap, UnsentFiles
+from quorate.errors import AboveCap, UnsentFiles, UserError
+from quorate.execute.kinds import kind_of
 from quorate.execute.runtimes.published import for_chunks
 from quorate.execute.starter_packing import STARTER
 from quorate.guest.chunks import pack_chunk
@@ -37,13 +38,15 @@ CALL_HEADER_BYTES = 64
 
 class PackedCalls(NamedTuple):
     """The serialized calls of the function `name`. `builder_of` reads the code, and the files that it or a call names.
-    `is_awaited` is true for `map`, which waits for the values, and false for `submit_map`."""
+    `is_awaited` is true for `map`, which waits for the values, and false for `submit_map`. `is_detached` is true for
+    `spawn_map`."""
 
     name: str
     inputs: Sequence[bytes]
     builder_of: Callable[[Sequence[bytes], FunctionOptions], Builder]
     is_map: bool
     is_awaited: bool
+    is_detached: bool = False
 
     def may_use_chunks(self, options: FunctionOptions) -> bool:
         """Return whether calls may be chunked. A caller of `submit_map` sees the job, and may expect an element per
@@ -76,6 +79,12 @@ class EmptyDraft(NamedTuple):
 
 def fits_one_job(sources: bytes, calls: Sequence[bytes]) -> bool:
     return len(sources) + sum(map(len, calls)) + CALL_HEADER_BYTES * len(calls) <= INPUT_BYTES_MAX
+
+
+def add_calls(draft: Draft, inputs: Sequence[bytes]) -> Draft:
+    """Return the draft with these inputs for its elements. Raises TooLarge."""
+    given = decode(draft.input, RunInput)
+    return replace(draft, input=with_workspace(packed(draft.private, inputs), given.workspace, given.arguments))
 
 
 class CallDrafts:
@@ -115,9 +124,28 @@ class CallDrafts:
                     return chunked
         return self._fitted(compute, calls, limits, budget_micro)
 
-    def _fitted(self, compute: Quorate | None, elements: int, limits: AskedLimits, budget: int | None) -> EmptyDraft:
+    def draft_sizes(self, compute: Quorate, largest: bytes, sizes: Sequence[int]) -> tuple[Fitted, list[Draft]]:
+        """Return the job of the `largest` call as it would run now, and a draft without calls for each of the `sizes`
+        that the limits allow. All have the runtime of that job, but are not fitted to the offers."""
+        fitted = compute.fit(add_calls(self._build(1, self.options.limits, None), [largest]))
+        lanes = fitted.draft.lanes
+        drafts: list[Draft] = []
+        for size in sizes if kind_of(fitted.draft.program).is_module else sizes[:1]:
+            try:
+                draft = self._build(size, self.options.limits, None)
+                drafts.append(packed_draft(draft, lanes.packing, is_chosen=True) if lanes else draft)
+            except UserError:
+                if not drafts:
+                    raise
+                break
+        return fitted, drafts
+
+    def _build(self, elements: int, limits: AskedLimits, budget: int | None) -> Draft:
         builder = self._builder.with_empty_inputs(elements).everyday(limits)
-        draft = replace((builder if budget is None else builder.budget(budget)).build(), name=self._name)
+        return replace((builder if budget is None else builder.budget(budget)).build(), name=self._name)
+
+    def _fitted(self, compute: Quorate | None, elements: int, limits: AskedLimits, budget: int | None) -> EmptyDraft:
+        draft = self._build(elements, limits, budget)
         if self.is_native is not None and (lanes := unchosen_variants(draft)):
             lane = lanes.native if self.is_native else lanes.webassembly
             draft = packed_draft(draft, lane.pack(), is_chosen=True)
@@ -128,9 +156,7 @@ class CallDrafts:
     def filled(self, empty: EmptyDraft, calls: Sequence[bytes]) -> Draft:
         """Add the calls to the draft. They go to the chunks round-robin, as neighbours often take similar times."""
         draft, _, chunks = empty
-        inputs = [self._chunk(draft, calls[first::chunks]) for first in range(chunks)] or calls
-        given = decode(draft.input, RunInput)
-        return replace(draft, input=with_workspace(packed(draft.private, inputs), given.workspace, given.arguments))
+        return add_calls(draft, [self._chunk(draft, calls[first::chunks]) for first in range(chunks)] or calls)
 
     def _chunk(self, draft: Draft, calls: Sequence[bytes]) -> bytes:
         """Pack calls into a chunk, with limits that stop a hanging call before the chunk's own limit is reached."""

@@ -238,7 +238,8 @@ class JobFunction(Generic[P, R]):
     def submit_map(self, column: Iterable[Any], /, *columns: Iterable[Any], **shared: Any) -> FunctionCalls[R]:
         """Start a `map` without waiting for it.
 
-        A large map is split into several jobs. The later ones start while you read the results.
+        A large map is split into several jobs. The later ones start while you read the results, so they do not run if
+        the program ends first. `spawn_map` starts a map that outlives the program.
 
         Args:
             column: The first argument of each call.
@@ -250,8 +251,54 @@ class JobFunction(Generic[P, R]):
         """
         return self._start_map(column, columns, shared, is_awaited=False)
 
+    def spawn_map(self, column: Iterable[Any], /, *columns: Iterable[Any], **shared: Any) -> FunctionCalls[R]:
+        """Start a detached map, which goes on after this program has ended.
+
+        A background process runs up to 100,000 calls as a batch, and stores their results on this machine. The highest
+        price of the whole map is printed, and the option `budget` sets it. Starting the same map again returns the same
+        batch, and pays only for calls that have no result.
+
+        Args:
+            column: The first argument of each call.
+            *columns: The further positional arguments, one iterable for each. All must have the same length.
+            **shared: Keyword arguments that every call receives.
+
+        Returns:
+            A handle whose `id` any program can pass to `from_id`, and whose `results()` waits for the
+            return values.
+
+        Raises:
+            ContradictoryOptions: The option `here`, `parts` or `shared_interpreter` is set.
+            InvalidField: There are no items, or too many.
+        """
+        return self._start_map(column, columns, shared, is_awaited=False, is_detached=True)
+
+    def from_id(self, id: str, /) -> FunctionCalls[R]:  # noqa: A002
+        """Return a handle for a detached map or a single call of this function, which another program may have started.
+
+        Reading its values costs nothing. The function's code may have changed since, but not its name.
+
+        Args:
+            id: The `id` of the handle that `spawn_map` or `submit` has returned on this machine.
+
+        Raises:
+            UnknownJob: You have no batch or job with this id.
+            InvalidField: The id belongs to another function or program, or to a part of a map.
+
+        Example:
+            values = top.from_id("4f1c09aa").results()
+        """
+        classes = OwnClasses(self._function, self._origin.folder)
+        return FunctionCalls.reopen(self._name, id, self._options, classes.class_named)
+
     def _start_map(
-        self, column: Iterable[Any], columns: Sequence[Iterable[Any]], shared: Mapping[str, object], *, is_awaited: bool
+        self,
+        column: Iterable[Any],
+        columns: Sequence[Iterable[Any]],
+        shared: Mapping[str, object],
+        *,
+        is_awaited: bool,
+        is_detached: bool = False,
     ) -> FunctionCalls[R]:
         classes = OwnClasses(self._function, self._origin.folder)
         inputs: list[bytes] = []
@@ -268,7 +315,9 @@ class JobFunction(Generic[P, R]):
             inputs.append(self._pack_call(classes, row, shared, place))
             size += len(inputs[-1])
             _require_bounded(len(inputs), size)
-        return self._start(inputs, classes, is_map=True, is_awaited=is_awaited)
+        if is_detached and not inputs:
+            raise InvalidField("a detached map needs at least one call", field="map", fix="pass at least one item")
+        return self._start(inputs, classes, is_map=True, is_awaited=is_awaited, is_detached=is_detached)
 
     def options(self, **options: Unpack[JobOptions]) -> JobFunction[P, R]:
         """Return a copy of this function with some options changed.
@@ -312,7 +361,13 @@ class JobFunction(Generic[P, R]):
             raise WrongArguments(f"the argument {error}", field=field, fix=PLAIN_VALUES) from None
 
     def _start(
-        self, inputs: list[bytes], classes: OwnClasses, *, is_map: bool, is_awaited: bool = False
+        self,
+        inputs: list[bytes],
+        classes: OwnClasses,
+        *,
+        is_map: bool,
+        is_awaited: bool = False,
+        is_detached: bool = False,
     ) -> FunctionCalls[R]:
         require_returnable(self._function)
         excerpt, state = self._cut_with_state(classes)
@@ -336,8 +391,8 @@ class JobFunction(Generic[P, R]):
             files = (*runnable.files, RunFile(PACKAGES + FUNCTION, packed))
             return options.applied(builder_of(request, runnable._replace(name=self._name, files=files)))
 
-        calls = PackedCalls(self._name, inputs, builder_for, is_map, is_awaited)
-        if len(inputs) > FEW_CALLS and not calls.may_use_chunks(self._options):
+        calls = PackedCalls(self._name, inputs, builder_for, is_map, is_awaited, is_detached)
+        if len(inputs) > FEW_CALLS and not (is_detached or calls.may_use_chunks(self._options)):
             self._note(f"{self._name}: submit_map starts a Python for each call; the option parts=1 is much faster")
         return FunctionCalls(calls, self._options, classes.class_named)
 

@@ -16,6 +16,7 @@ from pathlib import Path
 
 import msgspec
 
+from quorate.client.draft import Draft
 from quorate.client.functions.options import FunctionOptions
 from quorate.crypto.digests import blob_digest
 from quorate.execute.starter_packing import GUEST_PACKAGE, STARTER, join_starter
@@ -59,6 +60,24 @@ def find_journal(folder: Path, sources: bytes, calls: Sequence[bytes], options: 
         return path
     names = _released_journal_names(given, calls, options)
     return next((folder / name for name in names if name in released), path)
+
+
+def name_detached_map(draft: Draft, calls: Sequence[bytes], options: FunctionOptions) -> str:
+    """Return a digest of all that decides the map's values. `draft` has its runtime, and no calls.
+
+    The budget does not count, so that a higher one continues the map. Neither do the times of small files.
+    """
+    workspace = _without_own_code(decode(draft.input, RunInput).workspace)
+    files = [_without_times(file) if file.path == SETTINGS_FILE else file for file in workspace.files]
+    large = [(file.path, file.size_bytes, file.modified_ns) for file in draft.local_files]
+    packages = sorted((draft.origin.packages or {}).items()) if draft.origin else []
+    chosen = _chosen_options(msgspec.structs.replace(options, budget=None, out=None, receipts=None, home=None))
+    return _digest(msgspec.structs.replace(workspace, files=tuple(files)), large, packages, calls, chosen)
+
+
+def _without_times(settings: RunFile) -> RunFile:
+    timeless = msgspec.structs.replace(decode(settings.content, RunSettings), file_times=())
+    return RunFile(settings.path, encode(timeless))
 
 
 def name_part(program: Digest, workspace: Workspace, places: Sequence[int], chunks_min: int) -> str:

@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from statistics import median_high
+from typing import NamedTuple
 
 from quorate import errors
 from quorate.api.error_codes import error_named
@@ -41,6 +42,7 @@ from quorate.files.private import replace_file, world_error
 from quorate.home.config import home_folder
 from quorate.home.processes import recorded
 from quorate.model.job import ELEMENTS_MAX, INPUT_BYTES_MAX
+from quorate.model.network import LIMITS_MAX
 
 PART_CALLS = 2_048  # the most calls per part if a map exceeds one job and the number of parts is not set
 CHUNKS_MAX = 256
@@ -57,8 +59,22 @@ class StartedCalls(StartedPart):
     chunks: int
 
 
+class JobFacts(NamedTuple):
+    """What explains the failure of a job's calls. `is_shrunk` is set if a low balance has reduced their fuel, and
+    `has_usual_output` unless they had the output limit of an edition for large results."""
+
+    is_native: bool
+    is_shrunk: bool = False
+    has_usual_output: bool = True
+
+    @classmethod
+    def of(cls, draft: Draft) -> JobFacts:
+        is_native = draft.origin is not None and draft.origin.is_native
+        return cls(is_native, draft.hold == "shrunk", draft.limits.output_bytes <= LIMITS_MAX.output_bytes)
+
+
 CallRuns = tuple[dict[int, CallRun], int]
-OnRuns = Callable[[dict[int, CallRun], RunRecord, Draft], None]
+OnRuns = Callable[[dict[int, CallRun], RunRecord, JobFacts], None]
 
 
 def parts_of(places: Sequence[int], asked: int | None) -> list[Part]:
@@ -90,7 +106,7 @@ class MapParts(PartWindow[StartedCalls, CallRuns]):
         self._resumable: dict[str, tuple[JournalEntry, str]] = {}
         self._has_resumed = False
         self._journal: MapJournal | None = None
-        self._receipts = _make_folder(options.receipts) if options.receipts else None
+        self._receipts = make_receipts_folder(options.receipts) if options.receipts else None
         self._waits_for_payment = bool(self._receipts)
 
     @property
@@ -120,7 +136,8 @@ class MapParts(PartWindow[StartedCalls, CallRuns]):
         if count := sum(len(part.places) for part in self._waiting):
             print(
                 f"quorate: {self._calls.name}: the program ends, so {count:,} of the map's {len(self._places):,} calls "
-                "were never started; run the same map again, and wait for its results",
+                "were never started; run the same map again and wait for its results, or use spawn_map, which goes on "
+                "after the program has ended",
                 file=sys.stderr,
             )
 
@@ -296,9 +313,7 @@ class MapParts(PartWindow[StartedCalls, CallRuns]):
         if origin and origin.is_native and "gave another result" in (view := compute.status(started.job)).setbacks:
             print(f"quorate: {self._calls.name}: {view.vote_line}", file=sys.stderr)
         if self._receipts:
-            from quorate.receipt.verify import to_json
-
-            replace_file(self._receipts / f"{started.job[:16]}.json", to_json(compute.receipt(started.job)))
+            save_receipt(compute, started.job, self._receipts)
 
     def _store_runs(self, started: StartedCalls, runs: dict[int, CallRun], dead_chunks: int) -> list[Part]:
         """Pass the part's results to `on_runs`, and return the parts that must run again."""
@@ -318,7 +333,7 @@ class MapParts(PartWindow[StartedCalls, CallRuns]):
                 drafts.is_native = self._drafts.is_native
             self._drafts = drafts
             return [started.part]
-        self._on_runs(runs, record, started.draft)
+        self._on_runs(runs, record, JobFacts.of(started.draft))
         self.ended_calls += len(runs)
         rest = [place for place in started.part.places if place not in runs]
         return [Part(rest, max(CHUNKS_MIN, SPLIT_INTO * dead_chunks))] if rest else []
@@ -344,7 +359,13 @@ def _read_runs(
     return {place: runs[place] for place in sorted(runs)}, sum(place not in runs for place in places[:chunks])
 
 
-def _make_folder(name: str) -> Path:
+def save_receipt(compute: Quorate, job: str, folder: Path) -> None:
+    from quorate.receipt.verify import to_json
+
+    replace_file(folder / f"{job[:16]}.json", to_json(compute.receipt(job)))
+
+
+def make_receipts_folder(name: str) -> Path:
     folder = Path(name).absolute()
     try:
         folder.mkdir(parents=True, exist_ok=True)

@@ -1,0 +1,163 @@
+"""Starts a detached map, which is a batch (docs/adr/batches.md) whose runs are the calls of a function."""
+
+from __future__ import annotations
+
+import os
+import sys
+import time
+from collections.abc import Collection, Sequence
+
+from quorate import errors
+from quorate.api.error_codes import error_named
+from quorate.client.batches import batch_process
+from quorate.client.batches.records import ID_CHARACTERS, Batch, BatchOrder, BatchRun, open_batch
+from quorate.client.batches.terms import compute_most_micro, read_vote_terms
+from quorate.client.blocking import connect
+from quorate.client.draft import Draft
+from quorate.client.drafting.defaults import Fitted
+from quorate.client.functions.call_drafts import CallDrafts, PackedCalls
+from quorate.client.functions.map_names import name_detached_map
+from quorate.client.functions.map_parts import make_receipts_folder
+from quorate.client.functions.map_store import MapStore
+from quorate.client.functions.options import FunctionOptions
+from quorate.home.config import home_folder
+from quorate.market.amount_formatting import in_credits
+from quorate.model.runs.trap import RunStatus
+
+CALLS_MAX = 100_000
+JOB_SIZES = (1, 2, 4, 8, 16, 32, 64)
+"""Limits and timeouts depend on the number of calls in a job, so a draft is stored for each of these numbers."""
+
+
+def start_map(
+    calls: PackedCalls, options: FunctionOptions, earlier: Batch | None = None, repeated: Collection[int] = ()
+) -> Batch:
+    """Start the map, or continue the one that was started with the same code, arguments and options.
+
+    A retry passes its `earlier` batch, and the indexes of the calls that are `repeated` although they have a result.
+    """
+    _require_detachable(calls, options)
+    with connect(options.home) as compute:
+        compute.providers()  # the feeder needs this right, which a token may lack
+        drafts = CallDrafts(calls, range(len(calls.inputs)), options)
+        fitted, sized = drafts.draft_sizes(compute, max(calls.inputs, key=len), JOB_SIZES)
+    name = earlier.list_runs(limit=1)[0].digest if earlier else name_detached_map(sized[0], calls.inputs, options)
+    batch = earlier or open_batch(name[:ID_CHARACTERS], home_folder(options.home or ""))
+    # The feeder of a batch that is over is about to exit, and a process that is storing the batch is about to finish.
+    with batch_process.try_lock(batch, lambda: not batch.exists() or batch.read_progress().is_over) as lock:
+        if batch.exists() and batch.list_runs(limit=1)[0].digest != name:
+            message = f"another batch already has the id {batch.id}"
+            raise errors.WorldError(message, field=calls.name, fix="give the map another name with the option name=")
+        if lock is None:
+            _require_same_budget(batch, options)
+            _say(calls, f"batch {batch.id} was started before, and is running; nothing was added")
+            return batch
+        runs = _plan_runs(batch, name, len(calls.inputs), set(repeated), options)
+        if not (missing := sum(run.state in ("waiting", "running") for run in runs)) and _has_ended(batch):
+            _say(calls, f"batch {batch.id} was started before, and has ended; nothing was added")
+            return batch
+        order = _make_order(batch, calls.name, options, fitted, missing)
+        _store(batch, sized, calls.inputs, options)
+        batch.begin(order, runs)
+        (batch.folder / batch_process.CANCEL_FILE).unlink(missing_ok=True)
+        feeder = batch_process.start_feeder(batch, lock)
+    count = f"{missing:,} of {len(runs):,}" if missing < len(runs) else f"{missing:,}"
+    most = in_credits(order.most_micro, rough=True)
+    _say(calls, f"batch {batch.id}: {count} call{'s' * (len(runs) > 1)}, at most {most}; this program may end")
+    batch_process.await_start(batch, feeder)
+    _await_first_job(batch)
+    return batch
+
+
+def _require_detachable(calls: PackedCalls, options: FunctionOptions) -> None:
+    for option in ("here", "parts", "shared_interpreter"):
+        if getattr(options, option):
+            message = f"spawn_map cannot be used with the option {option}"
+            raise errors.ContradictoryOptions(message, field=option, fix="omit that option, or use map")
+    if len(calls.inputs) > CALLS_MAX:
+        message = f"a detached map cannot have {len(calls.inputs):,} calls"
+        fix = "let each call take a list of items, or use several maps"
+        raise errors.InvalidField(message, field="map", limit=f"{CALLS_MAX:,}", fix=fix)
+
+
+def _say(calls: PackedCalls, line: str) -> None:
+    print(f"quorate: {calls.name}: {line}", file=sys.stderr)
+
+
+def _has_ended(batch: Batch) -> bool:
+    return batch.read_activity().state == "ended"
+
+
+def _require_same_budget(batch: Batch, options: FunctionOptions) -> None:
+    """Raise WorldError unless the batch, whose lock another process holds, runs on the terms that were asked for."""
+    if not batch.exists() or batch.read_progress().is_over:
+        raise errors.WorldError("another program is changing this batch", field="map", fix="see quorate list")
+    order = batch.read_order()
+    if options.budget != (order.most_micro if order.has_budget else None):
+        message = f"batch {batch.id} is already running this map, with another budget"
+        fix = f"wait until it ends, or run quorate cancel {batch.id}; then start it again"
+        raise errors.WorldError(message, field="budget", fix=fix)
+
+
+def _plan_runs(batch: Batch, name: str, count: int, repeated: set[int], options: FunctionOptions) -> list[BatchRun]:
+    """Return the runs of the batch. A call that has a result keeps it, even if that is an exception.
+
+    Calls without any result are repeated if the batch was over, and not if only its feeder was killed. A budget also
+    limits the fuel of the calls, so a higher one repeats those that ran out of fuel.
+    """
+    runs = [BatchRun(place, f"call {place}", name) for place in range(count)]
+    if not batch.exists():
+        return runs
+    store = MapStore(batch.folder)
+    is_over = batch.read_progress().is_over
+    order = batch.read_order()
+    has_higher_budget = order.has_budget and (options.budget is None or options.budget > order.most_micro)
+    may_have_more_fuel = has_higher_budget and options.fuel is None
+    for run in batch.list_runs():
+        call = store.read_call(run.place, run.job)
+        if run.state in ("waiting", "running"):
+            runs[run.place] = run
+        elif run.place in repeated or (call and call.status == RunStatus.OUT_OF_FUEL and may_have_more_fuel):
+            continue
+        elif call or (run.state == "failed" and not is_over):
+            runs[run.place] = run
+        elif run.state == "done":  # its file was lost, so it is fetched again from its job
+            runs[run.place] = run._replace(state="waiting")
+    return runs
+
+
+def _make_order(batch: Batch, function: str, options: FunctionOptions, fitted: Fitted, missing: int) -> BatchOrder:
+    if fitted.quote.error:
+        raise error_named(fitted.quote.error, fitted.quote.detail)
+    paid_micro = sum(batch.read_payments().values()) if batch.exists() else 0
+    return BatchOrder(
+        name=options.name or fitted.draft.name,
+        directory=os.getcwd(),
+        words=(fitted.draft.name,),
+        options={},
+        pattern="",
+        out=None,
+        results=str(batch.folder),
+        has_budget=options.budget is not None,
+        most_micro=options.budget or paid_micro + missing * compute_most_micro(fitted.quote),
+        run_most_micro=compute_most_micro(fitted.quote),
+        function=function,
+        **read_vote_terms(fitted),
+    )
+
+
+def _store(batch: Batch, drafts: Sequence[Draft], calls: Sequence[bytes], options: FunctionOptions) -> None:
+    receipts = bytes(make_receipts_folder(options.receipts)) if options.receipts else None
+    MapStore(batch.folder).write_map(drafts, calls, receipts)
+
+
+def _await_first_job(batch: Batch) -> None:
+    """Wait until the feeder has a job or says why it has none, so that the caller sees a refusal of the first job."""
+    while not any(run.job for run in batch.list_runs(("waiting", "running"))):
+        batch_process.resume(batch)
+        progress = batch.read_progress()
+        if progress.error:
+            raise progress.error.rebuild()
+        if progress.is_over or progress.waits_for:
+            return
+        time.sleep(batch_process.POLL_S)
