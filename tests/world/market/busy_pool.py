@@ -91,8 +91,9 @@ class Sweep(NamedTuple):
 
 
 class Figures(NamedTuple):
-    """`ideal_hours` counts only the runs that must agree. `short_minutes` is the median for another user's jobs.
-    `quoted_odds` are those of a wrong result that the quote gives for one draw, if three operators collude."""
+    """`ideal_hours` counts only the runs that must agree. `short_minutes` is the median of `short_waits`, the
+    times until another user's results. `quoted_odds` are those of a wrong result that the quote gives for one draw, if
+    three operators collude."""
 
     finished: int
     wrong: int
@@ -104,6 +105,7 @@ class Figures(NamedTuple):
     short_minutes: float
     draws: int = 0
     quoted_odds: float = 0
+    short_waits: tuple[float, ...] = ()
 
 
 @dataclass
@@ -272,6 +274,7 @@ def measure(pool: Pool, long: list[JobState], short: list[JobState], work_s: int
         busy_share=round(busy_s / slots_s, 2),
         runs_paid=round(paid / max(1, finished), 2),
         short_minutes=round(median(waits)) if waits else math.nan,
+        short_waits=tuple(round(wait, 1) for wait in waits),
     )
 
 

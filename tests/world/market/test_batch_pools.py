@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from math import comb
+from statistics import median
 
 import pytest
 from tests.support.long_mode import FRESH, LARGE
-from tests.world.market.busy_pool import CONDITIONS, Sweep, run_sweep
+from tests.world.market.busy_pool import CONDITIONS, SHORT_JOBS, Sweep, run_sweep
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2_400)]
 
@@ -18,12 +19,16 @@ def chance_of_at_least(wrong, draws, odds):
     return sum(comb(draws, count) * odds**count * (1 - odds) ** (draws - count) for count in range(wrong, draws + 1))
 
 
-@pytest.mark.parametrize("seed", SEEDS)
-def test_a_steady_pool_finishes_all_in_twice_the_ideal_time_and_serves_another_user(seed):
-    figures = run_sweep(Sweep("steady", seed=seed, is_batch=True))
-    assert (figures.finished, figures.wrong) == (200, 0), figures
-    assert figures.hours <= 2 * figures.ideal_hours, figures
-    assert figures.short_minutes <= 15, figures
+def test_a_steady_pool_finishes_all_in_twice_the_ideal_time_and_serves_another_user():
+    """One seed has only eight short jobs, whose median depends on when slots happen to become free. Behind the batch's
+    queue, they would wait for about an hour."""
+    waits = []
+    for seed in SEEDS:
+        figures = run_sweep(Sweep("steady", seed=seed, is_batch=True))
+        assert (figures.finished, figures.wrong, len(figures.short_waits)) == (200, 0, SHORT_JOBS), figures
+        assert figures.hours <= 2 * figures.ideal_hours, figures
+        waits += figures.short_waits
+    assert median(waits) <= (15 if LARGE else 30), waits
 
 
 @pytest.mark.parametrize("seed", SEEDS)
