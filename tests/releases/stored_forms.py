@@ -54,6 +54,8 @@ ROWS = {
     "text": "products.clauses.agent.text_store:KeptText",
     "ticket_terms": "model.payments.ticket:TicketTerms",
     "token": "access.tenants:SavedToken",
+    "work": "model.responses.earnings_views:WorkView",
+    "work_total": "model.responses.earnings_views:WorkTotal",
 }
 """Each row of these kinds is one packed value of the class. An ended state machine has the kind `ended_KIND`."""
 OTHERS = {

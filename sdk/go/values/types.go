@@ -5262,6 +5262,20 @@ type DepartureView struct {
 	DueMs      int64 `json:"due_ms"`
 }
 
+// A page of the `runs` of the provider `node`, newest first, and the cursor of the `next` page, or 0. The sums cover
+// every run that the provider has recorded, including those that it no longer lists. `earned_micro` was paid by the
+// ledger, and `billed_micro` was billed to payment channels. Unpaid runs have earned nothing.
+type EarningsView struct {
+	Node        string      `json:"node"`
+	EarnedMicro int64       `json:"earned_micro"`
+	BilledMicro int64       `json:"billed_micro"`
+	UnpaidRuns  int64       `json:"unpaid_runs"`
+	UnpaidMs    int64       `json:"unpaid_ms"`
+	Totals      []WorkTotal `json:"totals"`
+	Runs        []WorkView  `json:"runs"`
+	Next        int64       `json:"next"`
+}
+
 type EventAnswer struct {
 	Source  string        `json:"source"`
 	ID      string        `json:"id"`
@@ -6522,6 +6536,27 @@ type WayLine struct {
 	IsEstimate bool   `json:"is_estimate"`
 	StartsInMs int64  `json:"starts_in_ms"`
 	Note       string `json:"note"`
+}
+
+// The sums of all runs with one `outcome`.
+type WorkTotal struct {
+	Outcome    string `json:"outcome"`
+	Runs       int64  `json:"runs"`
+	DurationMs int64  `json:"duration_ms"`
+	PayMicro   int64  `json:"pay_micro"`
+}
+
+// One job that the provider accepted at `accepted_ms`. Its program ran for `duration_ms`, without the wait for a slot.
+// `pay_micro` is what the ledger has paid, before the network's fee. If the `outcome` is `billed`, it is what a
+// payment channel owes for the run. `detail` says why the provider gave up. `number` counts the provider's runs.
+type WorkView struct {
+	Number     int64  `json:"number"`
+	Job        string `json:"job"`
+	AcceptedMs int64  `json:"accepted_ms"`
+	Outcome    string `json:"outcome"`
+	DurationMs int64  `json:"duration_ms"`
+	PayMicro   int64  `json:"pay_micro"`
+	Detail     string `json:"detail"`
 }
 
 // Nouns makes an empty value of each noun.

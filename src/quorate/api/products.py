@@ -9,6 +9,7 @@ from quorate.api.endpoints import (  # noqa: F401  loading them declares the end
     data_sets,
     disputes,
     drain,
+    earnings,
     evm,
     friends,
     governance,

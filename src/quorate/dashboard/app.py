@@ -12,7 +12,7 @@ from quorate.dashboard.guarded_site import Site, build_app
 from quorate.dashboard.jinja_pages import html_of
 from quorate.dashboard.menu import Menu
 from quorate.dashboard.page import PageMaker, PageRequest
-from quorate.dashboard.pages import access, batches, job, jobs, ledger, market, network, submit, team, verify
+from quorate.dashboard.pages import access, batches, earnings, job, jobs, ledger, market, network, submit, team, verify
 from quorate.dashboard.products import SECTIONS
 from quorate.dashboard.sign_in import BrowserSession
 from quorate.errors import NoNetwork, QuorateError, UnknownJob
@@ -20,6 +20,7 @@ from quorate.errors import NoNetwork, QuorateError, UnknownJob
 PAGES: dict[str, PageMaker] = {
     "/": network.show,
     "/network": network.show,
+    "/earnings": earnings.show,
     "/jobs": jobs.show,
     "/jobs/{job}": job.show,
     "/jobs/{job}/result": job.save_result,

@@ -24,6 +24,7 @@ class Tab(NamedTuple):
 
 TABS = [
     Tab("network", "", Scope.SIGNED_IN),
+    Tab("earnings", "provider", Scope.OWNER),
     Tab("jobs"),
     Tab("submit", scope=Scope.JOBS_SUBMIT),
     Tab("providers"),
@@ -71,7 +72,7 @@ class Menu:
         except QuorateError:  # The menu stays as it was. A page that needs the node reports the error itself.
             return
         self._roles = tuple(node.roles)
-        self._scopes = tuple(Scope) if caller is None else (Scope.SIGNED_IN, *caller.scopes)
+        self._scopes = (Scope.SIGNED_IN, *caller.scopes) if caller and caller.via != "socket" else tuple(Scope)
         self._valid_until_s = time.monotonic() + RIGHTS_VALID_S
 
     def _find_refusal(self, tab: Tab) -> NotAllowed | None:
@@ -80,6 +81,8 @@ class Menu:
             work = "runs jobs for others" if tab.role == "provider" else "submits jobs"
             fix = f"start the dashboard on a machine that has joined as a {tab.role}"
             return NotAllowed(f"{page} is for a node that {work}, and this node does not", fix=fix)
+        if tab.scope is Scope.OWNER and tab.scope not in self._scopes:
+            return NotAllowed(f"{page} is only for the owner of the node", fix="start the dashboard on its machine")
         if tab.scope not in self._scopes:
             fix = "ask the owner of the node for a role that has it"
             return NotAllowed(f"{page} needs the right {tab.scope}, which you do not have", fix=fix)

@@ -49,6 +49,7 @@ SCRIPT = "</pre><script>alert(1)</script>"
 HOSTILE = f"{SCRIPT}\x1b]52;c;x\x07\u202e{'w' * 300}\n".encode()
 ORDER = {"privacy": "sealed", "proof": "quorum", "replication": "3", "fuel": "2e9"}
 FILES = {"program": ("reverse.wasm", guests.REVERSE.read_bytes()), "input": ("in.txt", b"stressed")}
+REQUESTER_TABS = [entry for entry in MENU if entry != "earnings"]
 AUDITED_PAGES = 5
 """In a small sample, Axe looks at so many pages of the menu and of finished jobs. The browser opens all of them."""
 STATES = ["submit", "job-running", "node-gone"]
@@ -131,7 +132,7 @@ def list_served_tabs(board: Dashboard) -> list[str]:
 
 
 def test_a_new_network_shows_no_sample_data(board: Dashboard, client: Quorate) -> None:
-    assert list_served_tabs(board) == MENU
+    assert list_served_tabs(board) == REQUESTER_TABS
     assert ("You have no jobs yet" in board.read("/jobs")) == (not client.list())
     assert board.http.get("/nothing").status_code == 404
 
@@ -424,7 +425,8 @@ def test_the_backup_of_a_node() -> None:
         answer(folder / "a", "network", "create", "--listen", unused_address())
         answer(folder / "p", "node", "join", invitation(folder / "a"), "--role", "provider")
         with dashboard(folder / "p") as board:
-            assert list_served_tabs(board) == ["network", "verify"]
+            assert list_served_tabs(board) == ["network", "earnings", "verify"]
+            assert board.read("/earnings").startswith("No run yet")
             assert "is for a node that submits jobs, and this node does not" in board.read("/jobs")
             assert "not encrypted" in board.press("/node/backup")
             (name,) = set(hidden_fields(board.http.get("/").text).values())
@@ -633,7 +635,7 @@ async def test_every_page_is_accessible(
     board: Dashboard, jobs: dict[str, str], on_shares: str, counter: tuple[str, str], service: str, batch: str, tab: Any
 ) -> None:
     board.press("/access/tokens", name="grafana", scope="metrics:read")
-    paths = {entry: entry for entry in MENU if entry != "submit"}
+    paths = {entry: entry for entry in REQUESTER_TABS if entry != "submit"}
     paths |= {"verify": f"verify?job={jobs['done']}", "contracts": f"contracts?contract={counter[0]}"}
     paths |= {f"job-{name}": f"jobs/{job}" for name, job in {**jobs, "shares": on_shares}.items()}
     paths |= {"service": service.lstrip("/"), "batch": f"batches/{batch}"}

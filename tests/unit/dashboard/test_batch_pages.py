@@ -75,7 +75,7 @@ async def test_the_page_has_command_counts_failures_and_price(batch: Batch) -> N
     assert MARKUP not in page
     assert words(page).startswith("Waiting: 1 of 120 runs done, 1 failed")
     assert "waits for providers: 2 of 4 operators are online" in words(page, "first")
-    typed = f"quorate submit --hours 2.0 --away --env TOKEN=… --each 'sets/*.csv' fit.py --label '{MARKUP}'"
+    typed = f"quorate submit --hours 2.0 --away --env TOKEN=… --each 'sets/*.csv' -- fit.py --label '{MARKUP}'"
     assert typed in words(page, "command")
     assert f"sets/70.csv job {name_job(70)[:12]} {MARKUP}" in words(page, "failures")
     assert words(page, "cost").endswith("Paid so far 1.25 At most 9")

@@ -319,6 +319,7 @@ ROWS = {
     **dict.fromkeys(("back_up", "backups", "leave"), not_here()),
     **dict.fromkeys(("own_price", "set_price", "open_gateway"), not_here()),
     "confirm_clock": not_here(),
+    "own_earnings": not_here()._replace(scope="owner"),
     "check_backup": not_here(name="one"),
     "runtime_package": Row("owner", lambda scene: {"sha256": "00" * 32}, owner="UnknownBlob"),
     "restore": not_here(name="one")._replace(scope="owner"),

@@ -5884,6 +5884,22 @@ export interface DepartureView {
   readonly due_ms: bigint;
 }
 
+/**
+ * A page of the `runs` of the provider `node`, newest first, and the cursor of the `next` page, or 0. The sums cover
+ * every run that the provider has recorded, including those that it no longer lists. `earned_micro` was paid by the
+ * ledger, and `billed_micro` was billed to payment channels. Unpaid runs have earned nothing.
+ */
+export interface EarningsView {
+  readonly node: string;
+  readonly earned_micro: bigint;
+  readonly billed_micro: bigint;
+  readonly unpaid_runs: bigint;
+  readonly unpaid_ms: bigint;
+  readonly totals: ReadonlyArray<WorkTotal>;
+  readonly runs: ReadonlyArray<WorkView>;
+  readonly next: bigint;
+}
+
 export interface EventAnswer {
   readonly source: string;
   readonly id: string;
@@ -7366,6 +7382,31 @@ export interface WayLine {
   readonly note: string;
 }
 
+/**
+ * The sums of all runs with one `outcome`.
+ */
+export interface WorkTotal {
+  readonly outcome: "attempt_fee" | "billed" | "cancelled" | "gave_up" | "lost_place" | "no_result" | "open" | "outvoted" | "paid" | "unknown";
+  readonly runs: bigint;
+  readonly duration_ms: bigint;
+  readonly pay_micro: bigint;
+}
+
+/**
+ * One job that the provider accepted at `accepted_ms`. Its program ran for `duration_ms`, without the wait for a slot.
+ * `pay_micro` is what the ledger has paid, before the network's fee. If the `outcome` is `billed`, it is what a
+ * payment channel owes for the run. `detail` says why the provider gave up. `number` counts the provider's runs.
+ */
+export interface WorkView {
+  readonly number: bigint;
+  readonly job: string;
+  readonly accepted_ms: bigint;
+  readonly outcome: "attempt_fee" | "billed" | "cancelled" | "gave_up" | "lost_place" | "no_result" | "open" | "outvoted" | "paid" | "unknown";
+  readonly duration_ms: bigint;
+  readonly pay_micro: bigint;
+  readonly detail: string;
+}
+
 /** The values that stand alone, by their nouns. */
 export interface Nouns {
   absent: Absent;
@@ -8154,6 +8195,10 @@ export interface Verbs {
    * Withdraws the node's offers and rejects new jobs, also after a restart. Jobs in progress continue.
    */
   drain: { takes: {  }; gives: ServiceView };
+  /**
+   * Lists this provider's runs with their outcomes and pay, newest first, and the totals of all its runs.
+   */
+  own_earnings: { takes: { limit?: number; cursor?: bigint; unpaid?: boolean }; gives: EarningsView };
   /**
    * Drains a node that has no jobs, and starts withdrawing its stake. Ends its membership if it has no money.
    */

@@ -64,6 +64,9 @@ node.command(
     "quorate.cli.machines.desks:reconnect_app", name="reconnect", help="Reconnect through another admission endpoint."
 )
 node.command("quorate.cli.machines.price:price_app", name="price", help="Show or set a provider's prices.")
+node.command(
+    "quorate.cli.machines.earnings:earnings_app", name="earnings", help="List a provider's runs, with their pay."
+)
 node.command("quorate.cli.machines.node_install:install_app", name="install", help="Write a systemd unit for the node.")
 for name, purpose in {
     "drain": "Stop accepting new jobs.",

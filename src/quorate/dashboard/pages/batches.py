@@ -19,11 +19,15 @@ from quorate.client.batches.records import (
     list_batches,
 )
 from quorate.client.formatting.units import plural
+from quorate.client.wall_clock import now_ms
 from quorate.dashboard.page import Care, Headline, Page, PageRequest, sentence
 from quorate.errors import InvalidField, WorldError
+from quorate.model.units import DAY_MS
 
 RUNS_SHOWN = 50
 FAILURES_SHOWN = 5
+CARE_MS = 7 * DAY_MS
+"""A batch that is over without all its results asks for attention until this long after it was sent."""
 OVER_SHOWN = 5
 """Beside the batches that are under way, the list of jobs shows this many that are over."""
 
@@ -59,7 +63,8 @@ def read_list(request: PageRequest, over_max: int | None = OVER_SHOWN) -> BatchL
         return BatchList([], [], [Care("bad", "Batches", sentence(error.message), "/jobs")])
     found.rows.sort(key=lambda row: (row.progress.is_over, -row.progress.submitted_ms))
     for progress, headline, _ in found.rows:
-        if headline.tone in ("warn", "bad"):
+        is_recent = not progress.is_over or progress.submitted_ms > now_ms() - CARE_MS
+        if is_recent and headline.tone in ("warn", "bad"):
             found.cares.append(Care(headline.tone, progress.name, f"{headline.sentence}.", _link(progress.batch)))
     return found
 
@@ -88,7 +93,8 @@ def _link(batch: str, state: str = "", start: int = 0) -> str:
 def _format_command(order: BatchOrder) -> str:
     if not order.pattern:
         return "detached map"
-    return f"--each {shlex.quote(order.pattern)} {shlex.join(order.words)}"
+    separator = ["--"] if any(word.startswith("-") for word in order.words) else []
+    return shlex.join(["--each", order.pattern, *separator, *order.words])
 
 
 def _format_options(options: Mapping[str, Any]) -> str:

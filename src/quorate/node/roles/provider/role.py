@@ -80,6 +80,7 @@ from quorate.node.roles.provider.selling.queue_reports import QueueReports
 from quorate.node.roles.provider.selling.sale_modes import SaleModes
 from quorate.node.roles.provider.stale_leases import StaleLeases
 from quorate.node.roles.provider.storage_queue import StorageQueue
+from quorate.node.roles.provider.work_history import WorkHistory
 from quorate.node.state_machines import Machines
 from quorate.node.telemetry.meters import by_stage
 from quorate.node.transfers.kept_results import answer_requester
@@ -119,6 +120,7 @@ class Provider(Role):
         )
         self._spans = LeaseSpans(node)
         self.leases = Machines(node, LEASE, self._carry_out, self._changed)
+        self.history = WorkHistory(node, self.leases.live)
         self._reveal_routes = RevealRoutes(node, self.leases.live)
         self._stale_leases = StaleLeases(node, self.leases.live, self._post)
         self.proving = ProofQueue(node, self.held, resources.prover, resources.cores, self.leases.step)
@@ -343,6 +345,7 @@ class Provider(Role):
 
     def _changed(self, key: bytes, state: LeaseState, turn: Turn) -> None:
         self._spans.changed(key, state, turn)
+        self.history.note_state(key, state, turn)
         self._job_blobs.note_state(state, turn)
         self.earning.changed(key, state, turn)
         self._reveal_routes.note_state(state, turn)
@@ -368,6 +371,7 @@ class Provider(Role):
                 self.proving.begin(self.leases.live[key], effect.ran, turn)
             elif isinstance(effect, Bill):
                 self.earning.bill(key, effect.amount_micro, turn)
+                self.history.note_bill(key, effect.amount_micro, turn)
             elif isinstance(effect, Stop):
                 turn.after.append(lambda: self._stop(key))
 
@@ -542,6 +546,7 @@ class Provider(Role):
         kind = event_type(event)
         if kind is Settlement:
             settlement = decode(event, Settlement)
+            self.history.note_settlement(settlement, turn)
             state = self.leases.get(settlement.agreement)
             if state is not None and state.use and not settlement.accepted:
                 self.pulses.use_settled(settlement)
@@ -554,6 +559,7 @@ class Provider(Role):
                     plugin.settled(state.job, settlement)
         elif kind is WindowsOpened:
             opened = decode(event, WindowsOpened)
+            self.history.note_windows(opened, turn)
             if opened.cause == "roll":
                 here = Present(network=self.node.network, agreement=opened.agreement, answer_by_ms=opened.commit_by_ms)
                 self.node.transactions.post(self, opened.agreement, Post(here), turn)
