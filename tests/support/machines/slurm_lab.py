@@ -36,8 +36,8 @@ SelectType=select/cons_tres
 SelectTypeParameters=CR_CPU_Memory
 SlurmdParameters=config_overrides
 ReturnToService=2
-NodeName=node1 NodeAddr=node1.test CPUs=1 RealMemory=4000
-NodeName=node2 NodeAddr=node2.test CPUs=1 RealMemory=4000
+NodeName=node1 NodeAddr=node1.test CPUs={slots} RealMemory=4000
+NodeName=node2 NodeAddr=node2.test CPUs={slots} RealMemory=4000
 PartitionName=long Nodes=ALL Default=YES
 """
 
@@ -50,7 +50,7 @@ def explain_missing():
 class Cluster:
     """Only the laptop has Quorate. `project` is the user's directory there, and `home` her home on the cluster."""
 
-    def __init__(self, lan, wheels, settings):
+    def __init__(self, lan, wheels, settings, slots=1):
         folder = lan.folder / "slurm"
         self._settings = f"SLURM_CONF={folder}/slurm.conf"
         self.lab = lab = Lab(
@@ -61,17 +61,12 @@ class Cluster:
         )
         self.laptop, self.login = lab.add_host("laptop"), lab.add_host("login")
         self.home = lab.get_home(self.login)
-        release = Release()
-        with native_visible():
-            ssh_lab.prepare_packages(lab, release, *wheels)
-        self.package = ssh_lab.install_on_server(lab, self.laptop, release)
-        ssh_lab.use_wheels(lab, self.login)
-        like_macos = (
-            (ROOT / "tests/support/machines/without_linux.py").read_text().replace("sys.modules[module] = None", "pass")
-        )
-        ssh_lab.write_program(lab.folder / "macos/sitecustomize.py", f"{like_macos}\n")
+        if wheels is None:
+            (lab.folder / "wheels").mkdir()
+        else:
+            self._install_quorate(wheels)
         (folder / "state").mkdir(parents=True)
-        (folder / "slurm.conf").write_text(SETTINGS.format(folder=folder) + settings)
+        (folder / "slurm.conf").write_text(SETTINGS.format(folder=folder, slots=slots) + settings)
         self.nodes = [lan.host("node1"), lan.host("node2")]
         files = " ".join(f"--{name}-file={folder}/munge.{name}" for name in ("key", "pid", "log", "seed"))
         munge = f"mungekey -k {folder}/munge.key && munged --force --socket={folder}/munge.socket {files}"
@@ -84,6 +79,19 @@ class Cluster:
                 f"{mounts} && cd {ROOT} && {sys.executable} -m tests.support.machines.confined container / slurmd", node
             )
         until(lambda: self.administer("sinfo -h -t idle -o %D").strip() == "2", 120, 0.5)
+
+    def _install_quorate(self, wheels):
+        """Install Quorate on the laptop, and give the login node its dependencies and these further wheels."""
+        lab = self.lab
+        release = Release()
+        with native_visible():
+            ssh_lab.prepare_packages(lab, release, *wheels)
+        self.package = ssh_lab.install_on_server(lab, self.laptop, release)
+        ssh_lab.use_wheels(lab, self.login)
+        like_macos = (
+            (ROOT / "tests/support/machines/without_linux.py").read_text().replace("sys.modules[module] = None", "pass")
+        )
+        ssh_lab.write_program(lab.folder / "macos/sitecustomize.py", f"{like_macos}\n")
 
     def administer(self, script, host=None):
         done = (host or self.login).run("env", self._settings, "PATH=/usr/sbin:/usr/bin:/bin", "sh", "-c", script)
@@ -132,3 +140,10 @@ def open_cluster(*wheels, settings=""):
     """Yield a cluster with these further lines in its slurm.conf."""
     with bridged() as lan:
         yield Cluster(lan, wheels, settings)
+
+
+@contextlib.contextmanager
+def open_plain_cluster(slots):
+    """Yield a cluster with this many slots on each node, where no host has Quorate."""
+    with bridged() as lan:
+        yield Cluster(lan, None, "", slots)
