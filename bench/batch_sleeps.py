@@ -72,8 +72,8 @@ def measure_slurm_s() -> float:
 
 def main() -> None:
     name = f"A batch of {RUNS} runs that sleep for {SLEEP_S} s, on {SLOTS} slots"
-    ours = measure_batch_s()
-    report(METHOD, [Figure(name, "s", ours, f"Slurm with {COPIES} copies", measure_slurm_s(), at_most=1.2)])
+    theirs = measure_slurm_s()
+    report(METHOD, [Figure(name, "s", measure_batch_s(), f"Slurm with {COPIES} copies", theirs, at_most=1.2)])
 
 
 if __name__ == "__main__":
