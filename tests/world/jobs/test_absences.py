@@ -11,6 +11,7 @@ from tests.world.simulation.town import Cast
 from tests.world.simulation.world import World, play
 
 from quorate import Job, ResourceLimits, errors
+from quorate.jobs.requester import absences, timeouts
 from quorate.model.units import HOUR_MS
 
 pytestmark = pytest.mark.slow
@@ -18,10 +19,10 @@ pytestmark = pytest.mark.slow
 GIVEN = b"long 100"
 
 
-def vote(given=GIVEN, **timeouts):
+def vote(given=GIVEN, **limits):
     job = Job.builder().wasm(PROGRAM).limits(ResourceLimits(fuel=10**9, run_ms=110_000)).public_input(given)
     job = job.proof("quorum", threshold=3).replication(4)
-    return (job.timeouts(**timeouts) if timeouts else job).build()
+    return (job.timeouts(**limits) if limits else job).build()
 
 
 def state_of(world, job):
@@ -111,6 +112,34 @@ def test_a_round_keeps_the_finished_runs_of_members_that_are_away():
         assert await world.result(job) == output(GIVEN)
         assert asyncio.get_running_loop().time() - began_s < 20, "nothing had to run again"
         await finished[1].start()
+
+    play(story, providers=4)
+
+
+def test_a_brief_outage_does_not_end_a_job_that_has_outlasted_its_wait():
+    async def story(world: World):
+        job, members = await start(world, vote(transfer_ms=5_000, wait_ms=10_000))
+        await asyncio.gather(*(computer.kill() for computer in members[:2]))
+        await asyncio.sleep(10)
+        assert (await world.customers[0].status(job)).away == 2
+        await asyncio.gather(*(computer.start() for computer in members[:2]))
+        assert await world.result(job) == output(GIVEN)
+
+    play(story, providers=9)
+
+
+def test_a_round_that_needs_every_vote_does_not_wait_a_day_for_a_job_of_minutes(monkeypatch):
+    monkeypatch.setattr(timeouts, "_depends_on_hasty_votes", lambda state: True)
+    monkeypatch.setattr(absences, "RETURN_FACTOR", 4)  # only to save simulated time
+
+    async def story(world: World):
+        job, members = await start(world, vote())
+        await members[0].kill()
+        await asyncio.sleep(350)
+        assert state_of(world, job).stage == "round"
+        await asyncio.sleep(100)
+        assert state_of(world, job).accepted
+        await members[0].start()
 
     play(story, providers=4)
 

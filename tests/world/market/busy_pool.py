@@ -297,7 +297,12 @@ class PretendedWraps:
 
 @contextmanager
 def scaled_limits() -> Iterator[None]:
-    limits = ((absences, "QUICK_START_MS"), (lease, "QUICK_START_MS"), (timeouts, "TRANSFER_MS"))
+    limits = (
+        (absences, "QUICK_START_MS"),
+        (absences, "TRANSFER_MS"),
+        (lease, "QUICK_START_MS"),
+        (timeouts, "TRANSFER_MS"),
+    )
     with ExitStack() as patches:
         for module, name in limits:
             patches.enter_context(patch.object(module, name, getattr(module, name) * HOUR_S // 3600))

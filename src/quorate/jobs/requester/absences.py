@@ -11,10 +11,13 @@ import msgspec
 
 from quorate.jobs.requester import spare_members
 from quorate.jobs.requester.state import GAVE_UP, JobState, Slot, Tick, with_round, with_slot
-from quorate.jobs.requester.timeouts import SILENCE_MS, compute_wait_deadline, needs_every_vote
-from quorate.market.slot_waits import LATE_SUBSTITUTES_MAX, QUICK_START_MS, caps_substitutes
+from quorate.jobs.requester.timeouts import SILENCE_MS, compute_wait_deadline, measure_longest_run_ms, needs_every_vote
+from quorate.market.slot_waits import LATE_SUBSTITUTES_MAX, QUICK_START_MS, TRANSFER_MS, caps_substitutes
 from quorate.model.units import Millis, NodeId
 from quorate.verify.methods import method_of
+
+RETURN_FACTOR = 20
+"""A round that needs every vote waits for an absent member this many times as long as a run has taken."""
 
 
 def is_long_vote(state: JobState, now: Millis) -> bool:
@@ -32,8 +35,10 @@ def mark_absences(state: JobState, tick: Tick, now: Millis) -> JobState:
     for slot in current.live:
         is_away = _is_away(slot, tick, now)
         if is_away and not slot.away_ms:
-            # An unfinished run has to begin again, so the time limit for running no longer applies to it.
-            started_ms = slot.started_ms if slot.commit else Millis(0)
+            # An unfinished run may have to begin again, and then waits like one that has not started. Once that wait is
+            # nearly over, the run keeps its own time limit instead, so that a brief outage does not end the job.
+            waits_again = slot.commit is None and may_begin_again(state, slot, Millis(now + TRANSFER_MS))
+            started_ms = Millis(0) if waits_again else slot.started_ms
             current = with_slot(current, msgspec.structs.replace(slot, away_ms=now, started_ms=started_ms))
         elif slot.away_ms and not is_away:
             current = with_slot(current, msgspec.structs.replace(slot, away_ms=msgspec.UNSET))
@@ -82,8 +87,14 @@ def can_reach_quorum(state: JobState) -> bool:
 
 
 def awaits_every_member(state: JobState, now: Millis) -> bool:
-    """Return whether the round waits for members that are away even if the others are enough for a quorum."""
-    return is_long_vote(state, now) and needs_every_vote(state) and now < compute_wait_deadline(state)
+    """Return whether the round waits for members that are away even if the others are enough for a quorum.
+
+    That wait is in proportion to the finished runs, which a split vote would waste.
+    """
+    if not (is_long_vote(state, now) and needs_every_vote(state)) or now >= compute_wait_deadline(state):
+        return False
+    wait_ms = max(TRANSFER_MS, RETURN_FACTOR * measure_longest_run_ms(state))
+    return all(now < slot.away_ms + wait_ms for slot in state.current.live if slot.away_ms)
 
 
 def must_stay_open(state: JobState, now: Millis) -> bool:

@@ -751,7 +751,7 @@ def _restart_member_timeouts(slot: Slot, now: Millis) -> Slot:
 
     `now` is the node's time in Unix milliseconds.
     """
-    slot = msgspec.structs.replace(slot, heard_ms=now, probed_ms=now)
+    slot = msgspec.structs.replace(slot, heard_ms=now, probed_ms=now, away_ms=msgspec.UNSET)
     return slot if slot.commit else msgspec.structs.replace(slot, assigned_ms=now, started_ms=Millis(0))
 
 

@@ -117,7 +117,7 @@ def _compute_round_deadline(state: JobState) -> Millis:
     live = state.current.live
     starts = [slot.started_ms + _compute_repeat_ms(state, slot) for slot in live if slot.started_ms]
     run_end_ms = max(starts, default=state.stage_ms) + timeouts.run_ms + timeouts.prove_ms + 2 * RUN_GRACE_MS
-    waiting = [slot.assigned_ms for slot in live if slot.away_ms or not slot.started_ms]
+    waiting = [slot.assigned_ms for slot in live if not slot.started_ms or (slot.commit and slot.away_ms)]
     if not waiting:
         return Millis(run_end_ms)
     if state.terms.is_joint:
@@ -206,7 +206,7 @@ def _depends_on_hasty_votes(state: JobState) -> bool:
     """Return whether the round has enough commitments only because some came too soon for the job to have been run,
     and whether its other members would be enough without those."""
     live = state.current.live
-    longest_ms = max((slot.committed_ms - slot.started_ms for slot in live if slot.commit), default=0)
+    longest_ms = measure_longest_run_ms(state)
     if longest_ms < HASTY_RUN_MS_MIN:
         return False
     careful = [
@@ -216,16 +216,20 @@ def _depends_on_hasty_votes(state: JobState) -> bool:
     return sum(slot.commit is not None for slot in careful) < needed <= len(careful)
 
 
+def measure_longest_run_ms(state: JobState) -> int:
+    """Return how long the slowest finished run of the current round took, or 0 if none has finished."""
+    return max((slot.committed_ms - slot.started_ms for slot in state.current.live if slot.commit), default=0)
+
+
 def _cap_patience_ms(state: JobState) -> int:
     """Return the longest time that a round with enough commitments grants its other members.
 
     One that is running gets as long as the slowest finished run took, and the time for a transfer. One that has not
     started gets only what is left of the time for its transfer, because after that it is probably waiting for a slot.
     """
-    live = state.current.live
-    late = [slot for slot in live if slot.commit is None]
+    late = [slot for slot in state.current.live if slot.commit is None]
     if any(slot.started_ms for slot in late):
-        return TRANSFER_MS + max((slot.committed_ms - slot.started_ms for slot in live if slot.commit), default=0)
+        return TRANSFER_MS + measure_longest_run_ms(state)
     assigned_ms = max((slot.assigned_ms for slot in late), default=state.current.enough_ms)
     return max(0, assigned_ms + TRANSFER_MS - state.current.enough_ms)
 

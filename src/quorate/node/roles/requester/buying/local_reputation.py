@@ -58,9 +58,10 @@ class LocalReputation:
         return known.at(self._node.ports.clock.now_ms()) if known else Experience().score
 
     def learn(self, operator: str, kind: str, lesson: Lesson, turn: Turn, accusers: tuple[str, ...] = ()) -> None:
-        """Update the operator's score. A `wrong` result with `accusers` does not exclude it from votes."""
+        """Update the operator's score. A `wrong` result with `accusers` does not exclude it from votes, unless
+        it fails a job before its score has recovered."""
         after = self._known.get((operator, kind), Experience()).after(lesson, self._node.ports.clock.now_ms())
-        if lesson != "wrong" and after.score < GATE:
+        if lesson == "good" and after.score < GATE:
             accusers = self._accusers.get((operator, kind), ())
         turn.put(self._accusers, (operator, kind), accusers)
         turn.put(self._known, (operator, kind), after)
