@@ -11,6 +11,7 @@ from tests.support.programs import guests
 from tests.support.values import quorum, rerun
 
 from quorate import Job
+from quorate.errors import InvalidField
 from quorate.market.bonds import count_paid_days
 from quorate.market.slot_waits import extend_transfer_ms
 from quorate.model.demands import Timeouts
@@ -64,3 +65,8 @@ def test_the_wait_never_raises_the_fee_for_a_named_bond(proof):
         longer = msgspec.structs.replace(least, transfer_ms=waits[-1])
         assert count_paid_days(longer, proof) == count_paid_days(least, proof)
     assert (waits[0], min(waits), max(waits)) == (900_000, 300_000, 900_000)
+
+
+def test_a_wait_of_zero_is_refused_because_busy_members_would_be_replaced():
+    with pytest.raises(InvalidField, match="cannot be zero"):
+        reverse().timeouts(wait_ms=0)

@@ -299,6 +299,10 @@ export class Draft {
     const proof = called?.proof ?? chosen.proof ?? (isSold ? TRUST : RERUN);
     let timeouts = least;
     if (genesis && least.wait_ms) requireWaitProtocol(protocol);
+    if (chosen.timeouts?.wait_ms === 0n && chosen.timeouts.transfer_ms === undefined) {
+      // Under a wait of 0, busy members would be replaced.
+      throw new InvalidField("the wait for a slot cannot be zero", { field: "wait_ms", limit: "at least 1 ms" });
+    }
     // A contract call has no substitutes, and must not take effect a day later.
     if (genesis && !called && chosen.timeouts?.transfer_ms === undefined && chosen.timeouts?.wait_ms === undefined) {
       const totalMs = extendTransferMs(least, proof, genesis, Boolean(chosen.demands?.bond_micro));

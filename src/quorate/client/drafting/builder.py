@@ -587,6 +587,8 @@ class Builder:
                 "wait_ms": wait_ms,
             }
         )
+        if wait_ms == 0 and "transfer_ms" not in self._timeouts:  # 0 would have busy members replaced
+            raise InvalidField("the wait for a slot cannot be zero", field="wait_ms", limit="at least 1 ms")
         return self
 
     def budget(self, micro: int) -> Builder:
