@@ -45,6 +45,7 @@ DECODERS = {
         "jobs/ledger_refusals.py",
         "jobs/requester/endings.py",
         "jobs/requester/lifecycle.py",
+        "jobs/requester/rounds.py",
     },
     "a job prints the line in its log": {"client/formatting/run_endings.py"},
     "the checks of `quorate_models` also run in jobs, so they raise a ValueError with the line": {
