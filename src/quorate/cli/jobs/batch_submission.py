@@ -50,6 +50,7 @@ LOW_BALANCE = "your balance is below the highest price of one run, so one job ru
 
 def submit_batch(words: Sequence[str], options: JobOptions, wanted: BatchOptions, output: OutputOptions) -> int:
     """Start the batch, or continue the one that the same command has started before."""
+    assert wanted.each is not None
     out = destination(wanted.out).folder
     results = (out or Path()) / ELEMENTS_FOLDER
     with run_summary.holding_notes():

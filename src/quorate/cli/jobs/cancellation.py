@@ -62,6 +62,10 @@ def cancel_several(names: Sequence[str], only: JobFilter, privacy: str | None, *
 
     All names are looked up first, so that a mistyped one cancels nothing.
     """
+    # An unset shell variable gives an empty value, which would match jobs that the user did not mean.
+    given = {"text": only.text, "state": only.state}
+    if empty := next((field for field, value in given.items() if value is not None and not value.strip()), None):
+        raise errors.InvalidField("the value is empty, so nothing was cancelled", field=empty, fix="pass a value")
     if names and only != JobFilter():
         message = "cancel takes either ids or filters"
         raise errors.ContradictoryOptions(message, field="job", fix="omit the ids, or --state, --text and --hours")
@@ -90,7 +94,7 @@ def cancel_several(names: Sequence[str], only: JobFilter, privacy: str | None, *
 async def _find_matching(client: Client, only: JobFilter, privacy: str | None) -> list[str]:
     """Return the user's own unfinished jobs. The node also lists those of colleagues and tenants."""
     own = client.parties.requester.hex()
-    wanted = {"state": only.state or "open", "text": only.text, "since_ms": only.find_since_ms()}
+    wanted = {"state": only.state or "open", "text": only.text or "", "since_ms": only.find_since_ms()}
     jobs: list[str] = []
     cursor = ""
     while True:

@@ -200,12 +200,12 @@ def list_jobs(
         if only.text or only.hours is not None or privacy:
             message = "the runs of a batch cannot be filtered by --text, --hours or --privacy"
             raise errors.ContradictoryOptions(message, field="batch", fix="filter them with --state")
-        return batch_commands.list_runs(batch, only.state, limit, only.cursor, is_json=output.json)
+        return batch_commands.list_runs(batch, only.state or "", limit, only.cursor, is_json=output.json)
     since_ms = only.find_since_ms()
 
     async def work(client: Client) -> int:
         page = await newest_jobs(
-            client, limit, privacy, only.cursor, state=only.state, text=only.text, since_ms=since_ms
+            client, limit, privacy, only.cursor, state=only.state or "", text=only.text or "", since_ms=since_ms
         )
         named = [(view, view.name or client.name_of(view.job)) for view in page.jobs]
         batches = batch_commands.list_recent() if only == EVERY_JOB and not privacy else []

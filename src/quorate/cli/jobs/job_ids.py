@@ -41,9 +41,9 @@ SEARCHED = 1000
 class JobFilter:
     """The options with which `list` and `cancel` choose jobs."""
 
-    state: str = ""
+    state: str | None = None
     """Only jobs in these states, such as failed,timed_out. open means every job that has not ended."""
-    text: str = ""
+    text: str | None = None
     """Only jobs whose --name contains this text, or whose id begins with it."""
     hours: float | None = None
     """Only jobs submitted within this many hours."""

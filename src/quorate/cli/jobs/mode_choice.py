@@ -29,7 +29,7 @@ from quorate.cli.terminal import render
 from quorate.client.drafting.input_sources import is_contract
 from quorate.client.drafting.proof_choice import unprovable
 from quorate.client.drafting.request_to_job import is_function
-from quorate.errors import ContradictoryOptions
+from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.files.project_files import SAVED_COMMAND_FILE
 from quorate.home.config import home_folder, load_config
 from quorate.home.paths import has_no_user, home_path
@@ -86,7 +86,9 @@ def choose_job_mode(words: Sequence[str], options: JobOptions, further: Mode, ty
 
 def require_batch_mode(command: Mode, options: JobOptions, batch: BatchOptions, **others: object) -> None:
     """Raise a UserError for an option that a batch does not honour. It honours none of the command's `others`."""
-    if not batch.each:
+    if batch.each == "":
+        raise InvalidField("the pattern is empty", field="each", fix="pass a pattern in quotes: 'data/*.csv'")
+    if batch.each is None:
         name = "force" if batch.force else "out"
         raise ContradictoryOptions(f"--{name} needs --each", field=name, fix=f"add --each PATTERN, or omit --{name}")
     for name in (name for name, value in others.items() if value):

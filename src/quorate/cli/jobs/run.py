@@ -289,7 +289,7 @@ def _job_as_data(job: str, draft: Draft) -> dict[str, Any]:
 def quote(
     *words: ProgramWords,
     options: JobOptions = NO_OPTIONS,
-    each: Annotated[str, Parameter(group=BATCHES)] = "",
+    each: Annotated[str | None, Parameter(group=BATCHES)] = None,
     colluders: str = "20%",
     details: bool = False,
     output: OutputOptions = PLAIN,
@@ -307,7 +307,7 @@ def quote(
     """
     from quorate.cli.jobs.mode_choice import choose_job_mode, require_batch_mode
 
-    if each:
+    if each is not None:
         from quorate.cli.jobs.batch_submission import quote_batch
 
         require_batch_mode(Mode.QUOTE, options, BatchOptions(each=each), details=details)

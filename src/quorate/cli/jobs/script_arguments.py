@@ -28,6 +28,8 @@ _PYTHON_FLAGS = ("-u", "-B")
 """Interpreter flags that are ignored, because jobs always run as if they were set."""
 _ONLY_ON_SHARES = ("--rows", "--skip-rows", "--where", "--footnotes", "--hidden", "--uneven")
 """Quorate takes these only with --privacy shares, because many scripts have options with the same names."""
+_TAKEN_AFTER_NON_SCRIPTS = ("--package", "--render-to", "--octave", "--use-entrypoint")
+"""Since 0.6.1, `submit` and `quote` take these also after a program that is not a script."""
 _OF_PROJECT_RUNS = ("--save", "--bundle", "--on", "--slurm", "--seeds")
 _OTHER_KINDS = re.compile(r"--(container|wasm)(=.*)?|--privacy[= ]shares|--proof[= ]stark")
 
@@ -196,12 +198,14 @@ def _is_late(word: str, subcommand: str) -> bool:
     from quorate.cli.options.batch_options import BATCH_OPTIONS
     from quorate.cli.options.option_checks import BEFORE_PROGRAM  # slow import
 
-    return word.replace("_", "-").partition("=")[0] in BATCH_OPTIONS.get(subcommand, BEFORE_PROGRAM)
+    return word.replace("_", "-").partition("=")[0] in {*BEFORE_PROGRAM, *BATCH_OPTIONS.get(subcommand, ())}
 
 
 def _refuse_late_options(command: Command, subcommand: str) -> None:
     """Raise WrongUsage if an option that must precede the program follows a non-script. cyclopts would accept it."""
-    if late := next((item.words[0] for item in command.between if _is_late(item.words[0], subcommand)), None):
+    taken = () if subcommand == "run" else _TAKEN_AFTER_NON_SCRIPTS
+    words = (item.words[0] for item in command.between if _is_late(item.words[0], subcommand))
+    if late := next((word for word in words if word.replace("_", "-").partition("=")[0] not in taken), None):
         fix = f"if it is for Quorate, put it before {command.program[0]}; put options for your program after --"
         raise WrongUsage(f"Unknown option: {late.partition('=')[0]}", subcommand, fix=fix)
 

@@ -16,7 +16,7 @@ BATCH_OPTIONS = {"submit": ("--each", "--out", "--force"), "quote": ("--each",)}
 class BatchOptions:
     """The options that make `submit` start a batch."""
 
-    each: Annotated[str, Parameter(group=BATCHES)] = ""
+    each: Annotated[str | None, Parameter(group=BATCHES)] = None
     """Start a batch that runs the program once for each file that this quoted pattern matches, with the file for {} or
     as its last argument. A background process saves the results in elements/, also after you close the terminal. The
     same command later runs only what is missing. Put it before PROGRAM."""
