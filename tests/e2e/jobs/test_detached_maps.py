@@ -139,6 +139,19 @@ def test_values_and_errors_are_those_of_a_map_and_only_a_retry_repeats_a_failure
     assert locate.spawn_map([3, 0, 6]).id != calls.id
 
 
+def test_a_retry_changes_only_limits_and_the_odds_are_printed(capfd, monkeypatch):
+    monkeypatch.setattr("quorate.client.functions.detached_maps.COLLUDERS_PER_MILLE", 1000)
+    Path("table.txt").write_text("first")
+    calls = locate.options(files=["table.txt"]).spawn_map([0])
+    assert "operators collude, a result is wrong in" in capfd.readouterr().err
+    with pytest.raises(errors.InvalidField, match="can change only"):
+        calls.retry(seed=7)
+    assert (list(calls.retry(hours=2, memory_mib=512).failed()), len(calls.jobs)) == ([0], 2)
+    Path("table.txt").write_text("second")
+    with pytest.raises(errors.UnreadableFile, match="has changed since the map began"):
+        calls.retry()
+
+
 def test_a_budget_stops_a_map_and_a_higher_one_continues_it(client):
     probe = locate.submit(1)
     price = client.wait_settled(probe.job).paid_micro

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 from starlette.datastructures import ImmutableMultiDict
 from tests.support.networks.dashboards import words
@@ -140,3 +141,12 @@ def test_the_arguments_of_a_script_stay_on_this_machine(tmp_path: Path, monkeypa
     client, job = SimpleNamespace(origin_of=lambda _: draft.origin), SimpleNamespace(job="")
     shown = [job_labels.arguments(PageRequest(client, ImmutableMultiDict(), {}, keyed), job) for keyed in (True, False)]
     assert (shown, draft.listed_name) == (["--rate '0.1 x'", ""], "")
+
+
+async def test_a_detached_map_has_a_page(batch: Batch) -> None:
+    changes = {"name": "top()", "words": ("top()",), "options": {}, "pattern": "", "function": "top"}
+    batch.begin(msgspec.structs.replace(batch.read_order(), **changes), [BatchRun(0, "call 0", "")])
+    page = await render()
+    assert "call 0" in page
+    assert "a detached map of top()" in words(page, "command")
+    assert "--each" not in page

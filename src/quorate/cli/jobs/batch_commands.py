@@ -206,12 +206,19 @@ def list_recent() -> list[BatchProgress]:
     """Return the batches that are under way, and the latest ones that are over."""
     found = []
     over = 0
-    for batch in list_batches():
+    for batch in list_batches(on_damaged=_note_damage):
         is_over = batch.read_activity().state not in UNDER_WAY
         over += is_over
         if over <= OVER_LISTED_MAX or not is_over:
-            found.append(_read_progress(batch))
+            try:
+                found.append(_read_progress(batch))
+            except errors.WorldError as error:
+                _note_damage(error)
     return found
+
+
+def _note_damage(error: errors.WorldError) -> None:
+    render.note_field("skipped", f"{error.message}; {error.fix}")
 
 
 def print_batches(batches: Sequence[BatchProgress]) -> None:

@@ -28,27 +28,24 @@ if TYPE_CHECKING:
 RETRY_S = 2
 PASSING_ERRORS = (errors.WorldError, errors.UnknownJob, errors.TooFast)
 """A node that was restored from a backup no longer knows some jobs, and their runs are submitted again."""
-SUBMIT_AGAIN = "undo the change, and submit the batch again; it runs only what is missing"
 
 
 def _redraft(batch: Batch, order: BatchOrder) -> FileDrafts:
-    """Return the drafts that were submitted. Raise a UserError if the program or a file has changed since."""
+    """Return the drafts that were submitted, which refuse any run that has changed since. Raises a UserError."""
     from quorate.cli.jobs.each_run import draft_each
     from quorate.cli.options.job_options import JobOptions
-    from quorate.client.each.file_drafts import describe_files
+    from quorate.client.each.file_drafts import SUBMIT_AGAIN, describe_files
 
     runs = batch.list_runs()
     try:
         os.chdir(order.directory)
-        files = describe_files([run.file for run in runs])
     except OSError as error:
         raise errors.UnreadableFile(f"{error.filename}: {error.strerror}", field="each", fix=SUBMIT_AGAIN) from None
+    files = describe_files([run.file for run in runs])
     options = msgspec.convert(order.options, JobOptions, dec_hook=lambda _, value: Path(value))
     # The user has agreed to the files that are sent, and the digests below show that they are still the same.
     drafts = draft_each(files, order.words, options, Path(order.results), here=False, has_consent=True)
-    if changed := [run.file for run, digest in zip(runs, drafts.names, strict=True) if run.digest != digest]:
-        what = changed[0] if len(changed) < len(runs) else "the program, or a file or package that all runs share,"
-        raise errors.UnreadableFile(f"{what} has changed since the batch began", field="each", fix=SUBMIT_AGAIN)
+    drafts.expect([run.digest for run in runs], order.settings)
     return drafts
 
 

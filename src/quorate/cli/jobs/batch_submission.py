@@ -29,22 +29,24 @@ from quorate.client.batches.records import (
     list_batches,
     open_batch,
 )
-from quorate.client.batches.terms import compute_most_micro, read_vote_terms
+from quorate.client.batches.starting import claim_batch, start_batch
+from quorate.client.batches.terms import (
+    COLLUDERS_PER_MILLE,
+    compute_batch_most_micro,
+    compute_most_micro,
+    compute_worst_ppb,
+    describe_odds,
+    read_vote_terms,
+)
 from quorate.client.blocking import connect
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, Fitted
-from quorate.client.each.file_drafts import FileDrafts, find_files
+from quorate.client.each.file_drafts import FileDrafts, digest_settings, find_files
 from quorate.client.each.file_results import open_results
-from quorate.client.formatting.units import odds
-from quorate.client.functions.pacer import REDRAWS_MAX
 from quorate.crypto.digests import digest
 from quorate.market.amount_formatting import in_credits
-from quorate.model.responses.views import Risk
 from quorate.model.runs.step_array import ELEMENTS_FOLDER
 from quorate.model.units import MicroCredits
-from quorate.verify.collusion_odds import repeat_ppb
 
-COLLUDERS_PER_MILLE = 200
-ODDS_UNKNOWN = "your node is too old to include absent providers and fresh draws in these odds"
 LOW_BALANCE = "your balance is below the highest price of one run, so one job runs at a time, with less fuel"
 
 
@@ -58,16 +60,20 @@ def submit_batch(words: Sequence[str], options: JobOptions, wanted: BatchOptions
         fitted = _fit_largest(drafts, COLLUDERS_PER_MILLE)
     name = digest("draft", drafts.identity, os.fsencode(os.path.realpath(results)), os.fsencode(wanted.each))
     batch = open_batch(name.hex()[:ID_CHARACTERS])
-    # The feeder of a batch that is over is about to exit, and a command that is storing the batch is about to finish.
-    with batch_process.try_lock(batch, lambda: not batch.exists() or batch.read_progress().is_over) as lock:
+    with claim_batch(batch, name.hex()) as lock:
         if lock is None:
             return _report_running(batch, drafts, options, wanted, output)
         _require_own_directory(batch, results)
+        is_same = not batch.exists() or batch.read_order().settings == digest_settings(drafts.template)
+        if not (is_same or wanted.force):
+            message = f"batch {batch.id} was started with another time zone or other environment variables"
+            fix = "restore them to continue it, or pass --force to run all files again"
+            raise errors.ContradictoryOptions(message, field="each", fix=fix)
+        runs = [BatchRun(place, file.name, drafts.names[place]) for place, file in enumerate(drafts.files)]
         with open_results(drafts, out) as saved:
             missing = saved.list_missing(is_forced=wanted.force)
-        runs = _plan_runs(batch, drafts, set(missing), is_forced=wanted.force)
-        paid_micro = sum(batch.read_payments().values()) if batch.exists() else 0
-        most_micro = options.budget or paid_micro + len(missing) * compute_most_micro(fitted.quote)
+        if is_same:
+            runs = _plan_runs(batch, runs, set(missing), is_forced=wanted.force)
         order = BatchOrder(
             name=drafts.template.name,
             directory=os.getcwd(),
@@ -78,18 +84,19 @@ def submit_batch(words: Sequence[str], options: JobOptions, wanted: BatchOptions
             results=os.path.abspath(results),
             **read_vote_terms(fitted),
             has_budget=options.budget is not None,
-            most_micro=most_micro,
+            most_micro=options.budget or 0,
             run_most_micro=compute_most_micro(fitted.quote),
+            digest=name.hex(),
+            settings=digest_settings(drafts.template),
         )
         if not output.json:
             _announce(fitted)
-        batch.begin(order, runs)
-        (batch.folder / batch_process.CANCEL_FILE).unlink(missing_ok=True)
+        feeder = start_batch(batch, lock, order, runs, [name for name in options.env if "=" not in name])
         foreground.on_interruption(f"interrupted; batch {batch.id} goes on, and quorate cancel {batch.id} stops it")
-        feeder = batch_process.start_feeder(batch, lock)
     batch_process.await_start(batch, feeder)
     count = render.plural(len(missing), "run") + (f" of {len(runs):,}" if len(missing) < len(runs) else "")
-    line = f"batch {batch.id}: {count}, at most {in_credits(most_micro, rough=True)}; you can close this terminal"
+    most = in_credits(batch.read_order().most_micro, rough=True)
+    line = f"batch {batch.id}: {count}, at most {most}; you can close this terminal"
     return _report(batch, "started", line, output)
 
 
@@ -111,7 +118,7 @@ def _announce(fitted: Fitted) -> None:
         render.note_field("price", f"a run pays for the work that it does, and at most {most} at its limits")
     if fitted.draft.hold == "shrunk":
         render.note_field("note", LOW_BALANCE)
-    if fitted.quote.risk and (line := _describe_odds(fitted.quote.risk)):
+    if fitted.quote.risk and (line := describe_odds(fitted.quote.risk)):
         render.note_field("odds", line)
 
 
@@ -127,7 +134,7 @@ def _fit_largest(drafts: FileDrafts, colluders_per_mille: int) -> Fitted:
     return Fitted(draft, quote)
 
 
-def _plan_runs(batch: Batch, drafts: FileDrafts, missing: set[int], *, is_forced: bool) -> list[BatchRun]:
+def _plan_runs(batch: Batch, wanted: Sequence[BatchRun], missing: set[int], *, is_forced: bool) -> list[BatchRun]:
     """Return the runs of the batch. Those that it had before keep their jobs, whose results need not be paid again.
 
     Failed runs are repeated if the batch was over, and not if this command only replaces a feeder that was killed.
@@ -135,9 +142,8 @@ def _plan_runs(batch: Batch, drafts: FileDrafts, missing: set[int], *, is_forced
     earlier = {run.digest: run for run in batch.list_runs()} if batch.exists() else {}
     repeats_failures = bool(earlier) and batch.read_progress().is_over
     runs = []
-    for place, (file, name) in enumerate(zip(drafts.files, drafts.names, strict=True)):
-        fresh = BatchRun(place, file.name, name)
-        run = earlier.get(name, fresh)._replace(place=place, file=file.name)
+    for place, fresh in enumerate(wanted):
+        run = earlier.get(fresh.digest, fresh)._replace(place=place, file=fresh.file)
         if place not in missing and run.state not in ("waiting", "running"):
             run = run._replace(state="done", error=None)
         elif place not in missing and not run.key:
@@ -154,11 +160,11 @@ def _report_running(
     batch: Batch, drafts: FileDrafts, options: JobOptions, wanted: BatchOptions, output: OutputOptions
 ) -> int:
     """Report a batch that another command has started. Raise WorldError if this command asks for something else."""
-    if not batch.exists() or batch.read_progress().is_over:
-        raise errors.WorldError("another command is changing this batch", field="each", fix="see quorate list")
     typed = msgspec.json.decode(msgspec.json.encode(list_typed(options)))
     has_same_files = [run.digest for run in batch.list_runs()] == drafts.names
-    if wanted.force or typed != batch.read_order().options or not has_same_files:
+    order = batch.read_order()
+    has_same_options = typed == order.options and digest_settings(drafts.template) == order.settings
+    if wanted.force or not (has_same_options and has_same_files):
         message = f"batch {batch.id} is already running this program, with other files or options"
         fix = f"wait until it ends, or run quorate cancel {batch.id}; then submit it again"
         raise errors.WorldError(message, field="each", fix=fix)
@@ -175,27 +181,6 @@ def _report(batch: Batch, label: str, line: str, output: OutputOptions) -> int:
     return 0
 
 
-def _compute_worst_ppb(risk: Risk) -> int | None:
-    """Return the odds of a wrong result for a run that gets all of its draws from the thinnest pool that is used."""
-    return None if risk.thin_wrong_ppb is None else repeat_ppb(risk.thin_wrong_ppb, 1 + REDRAWS_MAX)
-
-
-def _describe_odds(risk: Risk) -> str:
-    """Return the odds of a wrong result for one run, or "" if the assumed colluders are too few to get one."""
-    worst_ppb = _compute_worst_ppb(risk)
-    if not (risk.wrong_ppb or worst_ppb):
-        return ""
-    usual = (
-        f"if {risk.colluders} of the {risk.operators} operators collude, a result is wrong in {odds(risk.wrong_ppb)}"
-    )
-    if worst_ppb is None:
-        return f"{usual}; {ODDS_UNKNOWN}"
-    return (
-        f"{usual}; with only {risk.thin_operators} operators online and {1 + REDRAWS_MAX} draws for a run, in at most "
-        f"{worst_ppb / 10**7:.3g} %"
-    )
-
-
 def quote_batch(words: Sequence[str], options: JobOptions, pattern: str, share: int, output: OutputOptions) -> int:
     """Print the price and the odds of a batch. `share` is the share of colluders, in thousandths."""
     results = Path(ELEMENTS_FOLDER)
@@ -203,9 +188,9 @@ def quote_batch(words: Sequence[str], options: JobOptions, pattern: str, share: 
         drafts = draft_each(find_files(pattern, results), words, options, results, here=False)
         quote = _fit_largest(drafts, share).quote
     count = len(drafts.files)
-    most_micro = options.budget or count * compute_most_micro(quote)
+    most_micro = options.budget or compute_batch_most_micro(count, compute_most_micro(quote))
     if output.json:
-        worst_ppb = _compute_worst_ppb(quote.risk) if quote.risk else None
+        worst_ppb = compute_worst_ppb(quote.risk) if quote.risk else None
         totals = {"runs": count, "most_micro": most_micro, "worst_wrong_ppb": worst_ppb}
         render.say_json(msgspec.structs.asdict(quote) | {"batch": totals})
         return 0
@@ -214,5 +199,5 @@ def quote_batch(words: Sequence[str], options: JobOptions, pattern: str, share: 
     render.say_field("who sees", " ".join(sentence.removesuffix(".") + "." for sentence in quote.who_sees))
     if risk := quote.risk:
         too_few = f"{risk.colluders} of the {risk.operators} operators cannot get a wrong result accepted"
-        render.say_field("odds", _describe_odds(risk) or too_few)
+        render.say_field("odds", describe_odds(risk) or too_few)
     return 0

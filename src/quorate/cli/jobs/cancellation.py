@@ -12,7 +12,7 @@ from quorate.cli.jobs.job_ids import JobFilter, job_named, newest_jobs, with_sen
 from quorate.cli.terminal import render
 from quorate.cli.terminal.foreground import with_client
 from quorate.client.batches.batch_process import cancel_batch
-from quorate.client.batches.records import BatchProgress, find_batch, list_batches
+from quorate.client.batches.records import UNDER_WAY, BatchProgress, find_batch, list_batches
 from quorate.market.amount_formatting import in_credits
 
 if TYPE_CHECKING:
@@ -129,5 +129,5 @@ def _print_several(views: Sequence[JobView], batches: Sequence[BatchProgress], *
             parts.append(f"{earlier:,} had already ended")
         render.say("; ".join(parts))
     for batch in list_batches() if is_filtered else ():
-        if not batch.read_progress().is_over:
+        if batch.read_activity().state in UNDER_WAY:
             render.note_field("note", f"batch {batch.id} starts further jobs; quorate cancel {batch.id} stops it")

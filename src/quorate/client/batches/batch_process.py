@@ -8,22 +8,31 @@ from __future__ import annotations
 
 import contextlib
 import fcntl
+import json
 import os
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from typing import IO
 
-from quorate.client.batches.records import UNDER_WAY, Batch, BatchProgress, StoredError
-from quorate.client.blocking import Quorate, connect
+from quorate.client.batches.records import ENVIRONMENT_FILE, UNDER_WAY, Batch, BatchProgress, BatchRun, StoredError
+from quorate.client.blocking import connect
 from quorate.client.keys.keyring import keyring_of
 from quorate.errors import UnknownJob, WorldError
+from quorate.files.private import replace_file
 
 CANCEL_FILE = "cancel"
 LOG_FILE = "log.txt"
 STOP_S = 120
 POLL_S = 0.05
+KEPT_VARIABLES = (
+    *("PATH", "HOME", "XDG_CACHE_HOME", "XDG_CONFIG_HOME", "QUORATE_AS", "QUORATE_NATIVE", "QUORATE_RUNTIMES"),
+    *("TZ", "TZDIR", "LANG", "LC_ALL", "LC_COLLATE", "LC_CTYPE", "LC_NUMERIC", "LC_TIME"),
+    *("VIRTUAL_ENV", "CONDA_PREFIX", "PYTHONPATH", "PYTHONUSERBASE", "PYENV_VERSION"),
+    *("R_LIBS", "R_LIBS_USER", "R_LIBS_SITE", "R_PROFILE_USER", "RENV_PROFILE"),
+)
+"""The variables that decide what is drafted. Others are not stored, because they may have passwords."""
 
 
 @contextlib.contextmanager
@@ -49,6 +58,22 @@ def is_wanted(batch: Batch) -> bool:
     return batch.folder.exists() and not (batch.folder / CANCEL_FILE).exists()
 
 
+def store_environment(batch: Batch, passed: Sequence[str]) -> None:
+    """Store the variables that a later feeder needs, including those that are `passed` to the program."""
+    values = {name: os.environ.get(name) for name in (*KEPT_VARIABLES, *passed)}
+    replace_file(batch.folder / ENVIRONMENT_FILE, json.dumps(values).encode())
+
+
+def _restore_environment(batch: Batch) -> dict[str, str]:
+    """Return this process's environment, with the stored variables set or unset as they were at the batch's start."""
+    try:
+        stored = json.loads((batch.folder / ENVIRONMENT_FILE).read_bytes())
+    except (OSError, ValueError):  # the feeder still compares each job with what was submitted
+        stored = {}
+    values = {**os.environ, **stored, "QUORATE_HOME": str(batch.home)}
+    return {name: value for name, value in values.items() if value is not None}
+
+
 def start_feeder(batch: Batch, lock: IO[bytes]) -> subprocess.Popen[bytes]:
     """Start the feeder in its own session, so that closing the terminal does not end it. It inherits the `lock`."""
     command = [sys.executable, "-P", "-m", "quorate.cli.jobs.batch_feeder", str(batch.folder), str(lock.fileno())]
@@ -60,7 +85,7 @@ def start_feeder(batch: Batch, lock: IO[bytes]) -> subprocess.Popen[bytes]:
             stderr=log,
             pass_fds=[lock.fileno()],
             start_new_session=True,
-            env=os.environ | {"QUORATE_HOME": str(batch.home)},
+            env=_restore_environment(batch),
         )
 
 
@@ -106,24 +131,27 @@ def cancel_batch(batch: Batch) -> BatchProgress:
     """Stop the feeder and cancel the batch's jobs. The results that are saved stay."""
     if batch.read_activity().state in ("ended", "cancelled"):
         return batch.read_progress()
-    with stop_feeder(batch), connect(batch.home) as compute:
+    with stop_feeder(batch):
         if batch.read_activity().state != "ended":
-            _cancel_jobs(batch, compute)
+            cancel_jobs(batch, batch.list_runs(("waiting", "running")))
             batch.update_activity(state="cancelled", waits_for="", error=None)
     return batch.read_progress()
 
 
-def _cancel_jobs(batch: Batch, compute: Quorate) -> None:
+def cancel_jobs(batch: Batch, runs: Sequence[BatchRun]) -> None:
+    """Cancel the jobs of these runs, and record their prices. The caller holds the batch's lock."""
     keyring = keyring_of(batch.home)
     places: dict[str, list[int]] = {}
-    for run in batch.list_runs(("waiting", "running")):
+    for run in runs:
         if run.key and (job := keyring.job_under(run.key)):
             places.setdefault(job.hex(), []).append(run.place)
     jobs = []
-    for name in places:
-        with contextlib.suppress(UnknownJob):  # the feeder ended before the node had the job
-            jobs.append(compute.cancel(name).job)
-    for view in compute.wait_all(jobs):
+    with connect(batch.home) as compute:
+        for name in places:
+            with contextlib.suppress(UnknownJob):  # the feeder ended before the node had the job
+                jobs.append(compute.cancel(name).job)
+        views = compute.wait_all(jobs)
+    for view in views:
         batch.record_payment(view.job, view.paid_micro)
         if not view.has_result:  # a job with a result is kept, so that a later command fetches it for free
             batch.record_key(places[view.job], "", 0)

@@ -11,9 +11,9 @@ import contextlib
 import os
 import re
 import sqlite3
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Literal, NamedTuple
+from typing import Any, Literal, NamedTuple, TypeVar
 
 import msgspec
 
@@ -28,6 +28,7 @@ from quorate.model.units import MIB
 
 ID_CHARACTERS = 8
 DATABASE = "batch.sqlite"
+ENVIRONMENT_FILE = "environment.json"
 BUSY_S = 60
 ESTIMATE_RUNS_MIN = 5
 """The end of a batch is estimated only after this many runs have ended."""
@@ -43,6 +44,7 @@ CREATE TABLE IF NOT EXISTS runs (
 RunState = Literal["waiting", "running", "done", "failed"]
 BatchState = Literal["starting", "running", "ended", "stopped", "cancelled"]
 UNDER_WAY = ("starting", "running")
+_Fact = TypeVar("_Fact")
 
 
 class BatchOrder(msgspec.Struct, frozen=True, kw_only=True):
@@ -50,7 +52,8 @@ class BatchOrder(msgspec.Struct, frozen=True, kw_only=True):
 
     `words` are the program and its arguments, and `options` the job's options that were typed in `directory`. `results`
     is where the runs' files are saved. All jobs together cost at most `most_micro`, and one job with the full limits
-    of a run at most `run_most_micro`, which is 0 if that is unknown.
+    of a run at most `run_most_micro`, which is 0 if that is unknown. The batch's id is the start of `digest`, and
+    `settings` is what `digest_settings` returns for its program.
 
     A detached map has the name of its `function`, and no pattern or options. Its runs are calls, and `results` is the
     batch's own directory.
@@ -70,6 +73,8 @@ class BatchOrder(msgspec.Struct, frozen=True, kw_only=True):
     most_micro: int
     run_most_micro: int = 0
     function: str = ""
+    digest: str = ""
+    settings: str = ""
 
 
 class StoredError(msgspec.Struct, frozen=True):
@@ -167,7 +172,11 @@ class Batch:
                 raise errors.DiskFull(
                     f"the disk of {self.folder} is full", field="disk", fix="free some space"
                 ) from None
-            raise errors.WorldError(f"the batch in {self.folder} cannot be used: {error}", field="disk") from None
+            raise self._explain_damage(error) from None
+
+    def _explain_damage(self, cause: object) -> errors.WorldError:
+        fix = "if this persists, remove that directory; quorate list shows the jobs that the batch has submitted"
+        return errors.WorldError(f"the batch in {self.folder} cannot be used: {cause}", field="disk", fix=fix)
 
     def exists(self) -> bool:
         """Return whether the batch was stored completely."""
@@ -187,15 +196,19 @@ class Batch:
             facts = [("order", msgspec.json.encode(order)), ("activity", msgspec.json.encode(activity))]
             database.executemany("REPLACE INTO facts VALUES (?, ?)", facts)
 
-    def _read_fact(self, name: str) -> bytes:
+    def _read_fact(self, name: str, kind: type[_Fact]) -> _Fact:
         with self._open() as database:
-            return bytes(database.execute("SELECT json FROM facts WHERE name = ?", (name,)).fetchone()[0])
+            row = database.execute("SELECT json FROM facts WHERE name = ?", (name,)).fetchone()
+        try:
+            return msgspec.json.decode(row[0] if row else b"", type=kind)
+        except msgspec.DecodeError:
+            raise self._explain_damage(f"its {name} is damaged") from None
 
     def read_order(self) -> BatchOrder:
-        return msgspec.json.decode(self._read_fact("order"), type=BatchOrder)
+        return self._read_fact("order", BatchOrder)
 
     def read_activity(self) -> Activity:
-        return msgspec.json.decode(self._read_fact("activity"), type=Activity)
+        return self._read_fact("activity", Activity)
 
     def update_activity(self, **changes: Any) -> None:
         """Change these fields of the `Activity`. Only the process that holds the batch's lock may call this."""
@@ -203,6 +216,8 @@ class Batch:
         if (after := msgspec.structs.replace(before, **changes)) != before:
             with self._open() as database:
                 database.execute("REPLACE INTO facts VALUES ('activity', ?)", (msgspec.json.encode(after),))
+        if after.state not in UNDER_WAY:  # it may have secrets, and the next start stores it again
+            (self.folder / ENVIRONMENT_FILE).unlink(missing_ok=True)
 
     def list_runs(self, states: Sequence[RunState] = (), limit: int = -1, start: int = 0) -> list[BatchRun]:
         """Return up to `limit` runs from the index `start` on, in the order of their files. `states` filters them."""
@@ -300,7 +315,17 @@ def find_batch(name: str | None, home: Path | None = None) -> Batch | None:
     return batch if batch.exists() else None
 
 
-def list_batches(home: Path | None = None) -> list[Batch]:
-    """Return the user's batches, the one that changed last first."""
-    databases = sorted(_find_folder(home).glob(f"*/{DATABASE}"), key=os.path.getmtime, reverse=True)
-    return [batch for path in databases if (batch := find_batch(path.parent.name, home))]
+def list_batches(
+    home: Path | None = None, on_damaged: Callable[[errors.WorldError], None] = lambda error: None
+) -> list[Batch]:
+    """Return the user's batches, the one that changed last first. Those that cannot be read go to `on_damaged`."""
+    found = []
+    for path in sorted(_find_folder(home).glob(f"*/{DATABASE}"), key=os.path.getmtime, reverse=True):
+        try:
+            if batch := find_batch(path.parent.name, home):
+                batch.read_order()
+                batch.read_activity()
+                found.append(batch)
+        except errors.WorldError as error:
+            on_damaged(error)
+    return found

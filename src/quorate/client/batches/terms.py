@@ -5,8 +5,14 @@ from __future__ import annotations
 from typing import TypedDict
 
 from quorate.client.drafting.defaults import Fitted
+from quorate.client.formatting.units import odds
 from quorate.model.demands import Proof
-from quorate.model.responses.views import Quote
+from quorate.model.responses.views import Quote, Risk
+from quorate.verify.collusion_odds import repeat_ppb
+
+REDRAWS_MAX = 3
+COLLUDERS_PER_MILLE = 200
+ODDS_UNKNOWN = "your node is too old to include absent providers and fresh draws in these odds"
 
 
 class VoteTerms(TypedDict):
@@ -20,6 +26,32 @@ class VoteTerms(TypedDict):
 def compute_most_micro(quote: Quote) -> int:
     """Return the most that one job with this quote can cost."""
     return quote.most_micro + quote.attempts_micro + quote.bond_fees_micro
+
+
+def compute_batch_most_micro(runs: int, run_most_micro: int) -> int:
+    """Return the default limit for the price of these runs. It has room for lost jobs, whose fees may be charged."""
+    return (runs + REDRAWS_MAX) * run_most_micro if runs else 0
+
+
+def compute_worst_ppb(risk: Risk) -> int | None:
+    """Return the odds of a wrong result for a run that gets all of its draws from the thinnest pool that is used."""
+    return None if risk.thin_wrong_ppb is None else repeat_ppb(risk.thin_wrong_ppb, 1 + REDRAWS_MAX)
+
+
+def describe_odds(risk: Risk) -> str:
+    """Return the odds of a wrong result for one run, or "" if the assumed colluders are too few to get one."""
+    worst_ppb = compute_worst_ppb(risk)
+    if not (risk.wrong_ppb or worst_ppb):
+        return ""
+    usual = (
+        f"if {risk.colluders} of the {risk.operators} operators collude, a result is wrong in {odds(risk.wrong_ppb)}"
+    )
+    if worst_ppb is None:
+        return f"{usual}; {ODDS_UNKNOWN}"
+    return (
+        f"{usual}; with only {risk.thin_operators} operators online and {1 + REDRAWS_MAX} draws for a run, in at most "
+        f"{worst_ppb / 10**7:.3g} %"
+    )
 
 
 def read_vote_terms(fitted: Fitted) -> VoteTerms:

@@ -8,6 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from quorate import errors
+from quorate.client.batches.map_store import MapStore
 from quorate.client.batches.records import Batch
 from quorate.client.blocking import Quorate
 from quorate.client.draft import Draft
@@ -17,7 +18,6 @@ from quorate.client.each.file_results import Ending
 from quorate.client.each.file_runs import OpenedRuns, StartedFiles
 from quorate.client.functions.call_drafts import add_calls
 from quorate.client.functions.map_parts import save_receipt
-from quorate.client.functions.map_store import MapStore
 from quorate.client.functions.part_window import Part
 from quorate.client.functions.return_values import end_of_call
 from quorate.client.functions.stored_calls import LIST_FILES

@@ -7,6 +7,7 @@ import hashlib
 import os
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from functools import cached_property
 from pathlib import Path
 from typing import NamedTuple
 
@@ -19,16 +20,20 @@ from quorate.crypto.digests import digest
 from quorate.errors import InvalidField, TooLarge, UnreadableFile, UnsentFiles
 from quorate.execute.kinds import kind_of
 from quorate.execute.own_files import OWN_FILES
+from quorate.execute.starter_packing import STARTER
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.runs.large_files import LocalFile
+from quorate.model.runs.run_settings import SETTINGS_FILE, RunSettings
 from quorate.model.runs.step_array import ELEMENTS_FOLDER, PLACEHOLDER
 from quorate.model.runs.workspace import NO_WORKSPACE, PACKAGES, RunFile, RunInput, path_problem
 from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import KIB
 from quorate.scripts.job_files import FoundFile, named_as, read_files
+from quorate.scripts.languages.python.starter import starter_settings
 from quorate.scripts.request import RunRequest
 
 FILES_MAX = 100_000
+SUBMIT_AGAIN = "undo the change, or submit the batch again; it runs only what is missing"
 HEADER_BYTES = 64 * KIB
 """The bytes that a job's input reserves for the file's name, which may occur several times in the arguments."""
 
@@ -61,7 +66,7 @@ def find_files(pattern: str, results: Path) -> list[EachFile]:
 
 
 def describe_files(names: Sequence[str]) -> list[EachFile]:
-    """Describe the files with these sorted, relative paths. Raises InvalidField or OSError."""
+    """Describe the files with these sorted, relative paths. Raises InvalidField."""
     folders = [Path(name).stem for name in names]
     if len({folder.casefold() for folder in folders}) < len(folders) or {".", ".."} & set(folders):
         above = os.path.commonpath([os.path.dirname(os.path.abspath(name)) for name in names])
@@ -74,8 +79,26 @@ def _describe(name: str, folder: str) -> EachFile:
     path = os.path.basename(name) if path_problem(name) else name
     if problem := path_problem(path):
         raise InvalidField(f"the name {name[:80]!r} {problem}", field="each", fix="rename the file")
-    facts = os.stat(name)
+    try:
+        facts = os.stat(name)
+    except OSError:  # this is reported when the file is read, and a batch does not read those whose runs have ended
+        return EachFile(name, folder, LocalFile(path, os.path.realpath(name), 0, 0))
     return EachFile(name, folder, LocalFile(path, os.path.realpath(name), facts.st_size, facts.st_mtime_ns))
+
+
+def digest_settings(draft: Draft) -> str:
+    """Return a digest of the settings that a script takes from this machine, which the draft's fingerprint omits."""
+    workspace = decode(draft.input, RunInput).workspace
+    found: list[object] = []
+    for file in workspace.files if draft.origin and draft.origin.script else ():
+        if file.path == SETTINGS_FILE:
+            run = decode(file.content, RunSettings)
+            found += [run.zone_name, run.zone, run.home, run.import_folders]
+        elif file.path == STARTER == workspace.name:
+            starter = starter_settings(file.content)
+            found += [starter.get(name) for name in ("environment", "home", "folders")]
+            found += [starter.get("parts", {}).get(name) for name in ("zone", "native_zone")]
+    return digest("draft", ascii(found).encode()).hex()
 
 
 def _fill(words: Sequence[str], path: str) -> list[str]:
@@ -121,8 +144,27 @@ class FileDrafts:
         self.identity = digest("draft", plain.fingerprint, *contents)
         for file in files:
             self._require_room(file)
-        self.names = [self._name_run(file) for file in files]
+        self._submitted_settings: str | None = None
+
+    @cached_property
+    def names(self) -> list[str]:
         """A digest for each file, which changes with its content, the program and the options."""
+        return [self._name_run(file) for file in self.files]
+
+    def expect(self, names: list[str], settings: str) -> None:
+        """Draft only runs that still have these stored digests. A file is not compared before its run is drafted, so
+        that a change keeps no other run's job from being collected."""
+        self.names = names
+        self._submitted_settings = settings
+
+    def _require_as_submitted(self, places: Sequence[int]) -> None:
+        if self._submitted_settings and self._submitted_settings != digest_settings(self.template):
+            message = "the time zone or the environment has changed since the batch began"
+            raise UnreadableFile(message, field="each", fix="undo the change, and submit the batch again")
+        for place in places:
+            if self._name_run(self.files[place]) != self.names[place]:
+                what = f"{self.files[place].name}, the program, or a file or package that all runs share"
+                raise UnreadableFile(f"{what} has changed since the batch began", field="each", fix=SUBMIT_AGAIN)
 
     def _hash_script(self) -> bytes:
         """Return the digest of the script's file, or b"" if the program is not a script that is read again."""
@@ -158,6 +200,8 @@ class FileDrafts:
 
     def draft(self, places: Sequence[int]) -> Draft:
         """Read the files at these indexes, and return their job, which is an array for several. Raises a UserError."""
+        if self._submitted_settings is not None:
+            self._require_as_submitted(places)
         files = [self.files[place] for place in places]
         if len(files) > 1:
             draft = self._draft_array(files)

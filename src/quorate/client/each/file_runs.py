@@ -55,7 +55,9 @@ class RunDrafts(Protocol):
 
     template: Draft
     identity: Digest
-    names: list[str]
+
+    @property
+    def names(self) -> list[str]: ...
 
     def measure(self, place: int) -> int: ...
 

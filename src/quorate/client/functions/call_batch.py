@@ -53,7 +53,7 @@ class FunctionCalls(Generic[R]):
         self._calls = None
         self._name = name
         self._count = count
-        self._options = options
+        self._options = self._first_options = options
         self._ends: dict[int, FunctionEnd] = {}
         self._arrivals: list[int] = []
         self._unsaved: list[tuple[list[int], RunRecord]] = []
@@ -213,7 +213,8 @@ class FunctionCalls(Generic[R]):
     def retry(self, **options: Unpack[JobOptions]) -> FunctionCalls[R]:
         """Start the failed calls again, and keep the values of the others.
 
-        An unchanged call fails in the same way, so first change a limit or a file.
+        An unchanged call fails in the same way, so first change a limit or a file. For a detached map, only
+        `memory_mib`, `fuel`, `hours` and `budget` may change, and no file.
 
         Args:
             **options: Any keyword parameters of `quorate.job` to change, such as `memory_mib`.
@@ -222,11 +223,16 @@ class FunctionCalls(Generic[R]):
             This handle.
 
         Raises:
-            InvalidField: The handle comes from `from_id`, so it does not have the arguments.
+            InvalidField: The handle comes from `from_id`, so it does not have the arguments, or the option cannot
+                change in a detached map.
         """
         if self._calls is None:
             fix = "call the function again; for a detached map, call spawn_map again and retry on its handle"
             raise InvalidField("a handle from from_id cannot start calls", field="retry", fix=fix)
+        if self._batch:
+            from quorate.client.functions.detached_maps import require_same_values
+
+            require_same_values(self._options, self._options.changed(options))
         try:
             places: Sequence[int] = list(self.failed())
         except JobError:  # the whole job ended without a result
@@ -240,9 +246,10 @@ class FunctionCalls(Generic[R]):
             return
         if calls.is_detached:
             _require_posix("spawn_map")
-            from quorate.client.functions.detached_maps import start_map
+            from quorate.client.functions.detached_maps import Retry, start_map
 
-            self._follow(start_map(calls, self._options, self._batch, places if self._batch else ()), places)
+            retry = Retry(self._batch, self._first_options, places) if self._batch else None
+            self._follow(start_map(calls, self._options, retry), places)
             return
         parts = MapParts(calls, places, self._options, self.jobs, self._store_results)
         parts.begin()

@@ -6,19 +6,23 @@ import os
 import sys
 import time
 from collections.abc import Collection, Sequence
+from typing import NamedTuple
+
+import msgspec
 
 from quorate import errors
 from quorate.api.error_codes import error_named
 from quorate.client.batches import batch_process
+from quorate.client.batches.map_store import MapStore
 from quorate.client.batches.records import ID_CHARACTERS, Batch, BatchOrder, BatchRun, open_batch
-from quorate.client.batches.terms import compute_most_micro, read_vote_terms
+from quorate.client.batches.starting import claim_batch, start_batch
+from quorate.client.batches.terms import COLLUDERS_PER_MILLE, compute_most_micro, describe_odds, read_vote_terms
 from quorate.client.blocking import connect
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted
 from quorate.client.functions.call_drafts import CallDrafts, PackedCalls
 from quorate.client.functions.map_names import name_detached_map
 from quorate.client.functions.map_parts import make_receipts_folder
-from quorate.client.functions.map_store import MapStore
 from quorate.client.functions.options import FunctionOptions
 from quorate.home.config import home_folder
 from quorate.market.amount_formatting import in_credits
@@ -27,42 +31,56 @@ from quorate.model.runs.trap import RunStatus
 CALLS_MAX = 100_000
 JOB_SIZES = (1, 2, 4, 8, 16, 32, 64)
 """Limits and timeouts depend on the number of calls in a job, so a draft is stored for each of these numbers."""
+RETRY_OPTIONS = ("memory_mib", "fuel", "hours", "budget")
 
 
-def start_map(
-    calls: PackedCalls, options: FunctionOptions, earlier: Batch | None = None, repeated: Collection[int] = ()
-) -> Batch:
-    """Start the map, or continue the one that was started with the same code, arguments and options.
+class Retry(NamedTuple):
+    """A retry of the map in `batch`, which began with `first_options`. The `repeated` calls may have a result."""
 
-    A retry passes its `earlier` batch, and the indexes of the calls that are `repeated` although they have a result.
-    """
+    batch: Batch
+    first_options: FunctionOptions
+    repeated: Collection[int]
+
+
+def require_same_values(before: FunctionOptions, after: FunctionOptions) -> None:
+    """Raise InvalidField if a retry changes more than limits. The batch keeps its id, so it must keep its values."""
+    for name, value in msgspec.structs.asdict(after).items():
+        if name not in RETRY_OPTIONS and value != getattr(before, name):
+            message = f"a retry of a detached map can change only {', '.join(RETRY_OPTIONS)}"
+            raise errors.InvalidField(
+                message, field=name, fix="call spawn_map with that option, which starts a new map"
+            )
+
+
+def start_map(calls: PackedCalls, options: FunctionOptions, retry: Retry | None = None) -> Batch:
+    """Start the map, or continue the one that was started with the same code, arguments and options."""
     _require_detachable(calls, options)
     with connect(options.home) as compute:
         compute.providers()  # the feeder needs this right, which a token may lack
         drafts = CallDrafts(calls, range(len(calls.inputs)), options)
         fitted, sized = drafts.draft_sizes(compute, max(calls.inputs, key=len), JOB_SIZES)
-    name = earlier.list_runs(limit=1)[0].digest if earlier else name_detached_map(sized[0], calls.inputs, options)
-    batch = earlier or open_batch(name[:ID_CHARACTERS], home_folder(options.home or ""))
-    # The feeder of a batch that is over is about to exit, and a process that is storing the batch is about to finish.
-    with batch_process.try_lock(batch, lambda: not batch.exists() or batch.read_progress().is_over) as lock:
-        if batch.exists() and batch.list_runs(limit=1)[0].digest != name:
-            message = f"another batch already has the id {batch.id}"
-            raise errors.WorldError(message, field=calls.name, fix="give the map another name with the option name=")
+        risk = compute.quote(fitted.draft, COLLUDERS_PER_MILLE).risk
+    name = name_detached_map(sized[0], calls.inputs, retry.first_options if retry else options)
+    if retry and name != retry.batch.read_order().digest:
+        message = "the code, a file or the runtime has changed since the map began, so its calls cannot be retried"
+        raise errors.UnreadableFile(message, field="retry", fix="call spawn_map again, which starts a new map")
+    batch = open_batch(name[:ID_CHARACTERS], home_folder(options.home or ""))
+    with claim_batch(batch, name) as lock:
         if lock is None:
             _require_same_budget(batch, options)
             _say(calls, f"batch {batch.id} was started before, and is running; nothing was added")
             return batch
-        runs = _plan_runs(batch, name, len(calls.inputs), set(repeated), options)
+        runs = _plan_runs(batch, name, len(calls.inputs), set(retry.repeated if retry else ()), options)
         if not (missing := sum(run.state in ("waiting", "running") for run in runs)) and _has_ended(batch):
             _say(calls, f"batch {batch.id} was started before, and has ended; nothing was added")
             return batch
-        order = _make_order(batch, calls.name, options, fitted, missing)
+        order = _make_order(batch, calls.name, options, fitted, name)
         _store(batch, sized, calls.inputs, options)
-        batch.begin(order, runs)
-        (batch.folder / batch_process.CANCEL_FILE).unlink(missing_ok=True)
-        feeder = batch_process.start_feeder(batch, lock)
+        feeder = start_batch(batch, lock, order, runs)
+    if risk and (odds := describe_odds(risk)):
+        _say(calls, odds)
     count = f"{missing:,} of {len(runs):,}" if missing < len(runs) else f"{missing:,}"
-    most = in_credits(order.most_micro, rough=True)
+    most = in_credits(batch.read_order().most_micro, rough=True)
     _say(calls, f"batch {batch.id}: {count} call{'s' * (len(runs) > 1)}, at most {most}; this program may end")
     batch_process.await_start(batch, feeder)
     _await_first_job(batch)
@@ -90,8 +108,6 @@ def _has_ended(batch: Batch) -> bool:
 
 def _require_same_budget(batch: Batch, options: FunctionOptions) -> None:
     """Raise WorldError unless the batch, whose lock another process holds, runs on the terms that were asked for."""
-    if not batch.exists() or batch.read_progress().is_over:
-        raise errors.WorldError("another program is changing this batch", field="map", fix="see quorate list")
     order = batch.read_order()
     if options.budget != (order.most_micro if order.has_budget else None):
         message = f"batch {batch.id} is already running this map, with another budget"
@@ -126,10 +142,9 @@ def _plan_runs(batch: Batch, name: str, count: int, repeated: set[int], options:
     return runs
 
 
-def _make_order(batch: Batch, function: str, options: FunctionOptions, fitted: Fitted, missing: int) -> BatchOrder:
+def _make_order(batch: Batch, function: str, options: FunctionOptions, fitted: Fitted, digest: str) -> BatchOrder:
     if fitted.quote.error:
         raise error_named(fitted.quote.error, fitted.quote.detail)
-    paid_micro = sum(batch.read_payments().values()) if batch.exists() else 0
     return BatchOrder(
         name=options.name or fitted.draft.name,
         directory=os.getcwd(),
@@ -139,9 +154,10 @@ def _make_order(batch: Batch, function: str, options: FunctionOptions, fitted: F
         out=None,
         results=str(batch.folder),
         has_budget=options.budget is not None,
-        most_micro=options.budget or paid_micro + missing * compute_most_micro(fitted.quote),
+        most_micro=options.budget or 0,
         run_most_micro=compute_most_micro(fitted.quote),
         function=function,
+        digest=digest,
         **read_vote_terms(fitted),
     )
 

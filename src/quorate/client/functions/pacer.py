@@ -6,11 +6,11 @@ from collections.abc import Sequence
 from statistics import median_low
 
 from quorate import errors
+from quorate.client.batches.terms import REDRAWS_MAX
 from quorate.market.slot_waits import SLOT_WAIT_MS
 from quorate.model.responses.monitoring_views import ProviderView
 from quorate.model.responses.views import DISAGREE, JobView, Quote
 
-REDRAWS_MAX = 3
 QUEUED_PER_SLOT = 0.75
 """How many runs wait for each slot. The draw is random, so with fewer some providers would be idle."""
 SLOTS_CAP_FACTOR = 2

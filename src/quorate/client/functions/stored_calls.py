@@ -7,11 +7,11 @@ import time
 
 from quorate import errors
 from quorate.client.batches import batch_process
+from quorate.client.batches.map_store import SPAWN_AGAIN, MapStore
 from quorate.client.batches.records import Batch, BatchProgress, BatchRun
 from quorate.client.blocking import Quorate, connect
 from quorate.client.functions.map_parts import JobFacts, OnRuns
 from quorate.client.functions.map_progress import MapProgress
-from quorate.client.functions.map_store import SPAWN_AGAIN, MapStore
 from quorate.client.functions.options import FunctionOptions
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.chunk_ends import CallRun

@@ -51,16 +51,20 @@ class BatchList(NamedTuple):
 def read_list(request: PageRequest, over_max: int | None = OVER_SHOWN) -> BatchList:
     """Read the batches that are under way, and the latest `over_max` of the others. This blocks on the disk."""
     found = BatchList([], [], [])
-    try:
-        found.stored.extend(list_batches())
-        over = 0
-        for batch in found.stored:
+
+    def report(error: WorldError) -> None:  # a damaged batch must not hide the user's jobs or other batches
+        found.cares.append(Care("bad", "Batches", sentence(error.message), "/jobs"))
+
+    over = 0
+    for batch in list_batches(on_damaged=report):
+        try:
             is_over = batch.read_activity().state not in UNDER_WAY
             over += is_over
             if not is_over or over_max is None or over <= over_max:
                 found.rows.append(_read_row(request, batch))
-    except WorldError as error:  # a damaged batch must not hide the user's jobs
-        return BatchList([], [], [Care("bad", "Batches", sentence(error.message), "/jobs")])
+            found.stored.append(batch)
+        except WorldError as error:
+            report(error)
     found.rows.sort(key=lambda row: (row.progress.is_over, -row.progress.submitted_ms))
     for progress, headline, _ in found.rows:
         is_recent = not progress.is_over or progress.submitted_ms > now_ms() - CARE_MS
