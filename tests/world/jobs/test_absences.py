@@ -144,6 +144,24 @@ def test_a_round_that_needs_every_vote_does_not_wait_a_day_for_a_job_of_minutes(
     play(story, providers=4)
 
 
+@pytest.mark.parametrize(("liars", "is_split"), [(("p00",), False), (("p00", "p01"), True)])
+def test_differing_votes_count_as_split_only_if_no_absent_member_could_have_decided_them(liars, is_split):
+    class Liars(Guests):
+        def said(self, given):
+            honest = super().said(given)
+            return replace(honest, output=self.name.encode()) if self.name in liars else honest
+
+    async def story(world: World):
+        job, _ = await start(world, vote())
+        await world.computers["p03"].kill()
+        with pytest.raises(errors.JobRejected):
+            await world.result(job)
+        assert (await world.customers[0].status(job)).is_split is is_split
+        await world.computers["p03"].start()
+
+    play(story, cast=Cast(providers=4, suspects=liars, guests=lambda town, name, dice: Liars(name, town.weather, dice)))
+
+
 def test_a_job_of_seconds_replaces_every_member_that_drops_out():
     async def story(world: World):
         job = await world.submit(vote(b"long 10"))

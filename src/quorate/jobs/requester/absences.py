@@ -7,6 +7,8 @@ than that minute, and whose substitutes are capped (`market/slot_waits.py`), is 
 
 from __future__ import annotations
 
+from collections import Counter
+
 import msgspec
 
 from quorate.jobs.requester import spare_members
@@ -15,6 +17,7 @@ from quorate.jobs.requester.timeouts import SILENCE_MS, compute_wait_deadline, m
 from quorate.market.slot_waits import LATE_SUBSTITUTES_MAX, QUICK_START_MS, TRANSFER_MS, caps_substitutes
 from quorate.model.units import Millis, NodeId
 from quorate.verify.methods import method_of
+from quorate.verify.verdicts import vote_of
 
 RETURN_FACTOR = 20
 """A round that needs every vote waits for an absent member this many times as long as a run has taken."""
@@ -102,6 +105,18 @@ def must_stay_open(state: JobState, now: Millis) -> bool:
     if not any(slot.away_ms for slot in state.current.live):
         return False
     return can_reach_quorum(state) and (bool(count_missing_members(state)) or awaits_every_member(state, now))
+
+
+def is_split(state: JobState) -> bool:
+    """Return whether the votes of the latest round differ, and its absent members could not have made a quorum."""
+    if not state.rounds:
+        return False
+    current = state.current
+    openings = [slot.opening for slot in current.slots if slot.opening]
+    votes = Counter(vote for vote in map(vote_of, openings) if vote is not None)
+    absent = sum(slot.opening is None and slot.may_have_been_away for slot in current.slots)
+    best = max(votes.values(), default=0) + min(absent, current.width - len(openings))
+    return len(votes) > 1 and not (absent and best >= method_of(state.terms.proof).needed(current.width))
 
 
 def may_begin_again(state: JobState, slot: Slot, now: Millis) -> bool:

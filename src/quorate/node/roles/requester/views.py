@@ -16,7 +16,7 @@ from quorate.crypto.digests import body_digest, value_digest
 from quorate.errors import JobError, NotFinished, QuorateError, ResultGone
 from quorate.jobs.explain import list_outvoted_operators, list_setbacks
 from quorate.jobs.requester import local_jobs
-from quorate.jobs.requester.absences import count_missing_members
+from quorate.jobs.requester.absences import count_missing_members, is_split
 from quorate.jobs.requester.endings import ABANDONED
 from quorate.jobs.requester.receipt import KeptKeys, list_drawn_members
 from quorate.jobs.requester.receipt import build_receipt as concluded
@@ -36,7 +36,6 @@ from quorate.node.node import Node
 from quorate.node.roles.requester.buying.market_state import MarketState
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
-from quorate.verify.verdicts import vote_of
 
 NO_DRAWS = Draws(draws=(), handovers=(), rosters=(), offers=(), bundles=(), stamps=())
 
@@ -271,14 +270,9 @@ def view_of(state: JobState, now_ms: Millis, *, notes: bool = True, wait: Wait |
         entry=job.core.program.entry,
         contract=job.core.call.contract.hex() if job.core.call else "",
         away=sum(bool(slot.away_ms) for slot in state.current.live) if state.stage == "round" else 0,
-        is_split=_is_split(state),
+        is_split=is_split(state),
         wait=wait,
     )
-
-
-def _is_split(state: JobState) -> bool:
-    openings = (slot.opening for past in state.rounds[-1:] for slot in past.slots if slot.opening)
-    return len({vote_of(opening) for opening in openings} - {None}) > 1
 
 
 def marked(view: JobView, mark: SpotMark) -> JobView:
