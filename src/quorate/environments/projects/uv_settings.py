@@ -6,6 +6,7 @@ import os
 import re
 import subprocess
 import sys
+import sysconfig
 from functools import cache
 from pathlib import Path
 
@@ -25,6 +26,9 @@ VARIABLES = {
     "proxy": "ALL_PROXY",
 }
 """uv's variable for each option. URLs may contain passwords, so they are not passed on the command line."""
+
+# `find_uv_bin` reads these, often in several threads at once. Python 3.11 shows a second thread an incomplete table.
+sysconfig.get_config_vars()
 
 
 def pip_options() -> list[str]:
