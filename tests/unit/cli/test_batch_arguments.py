@@ -45,3 +45,10 @@ def test_empty_values_cancel_and_submit_nothing() -> None:
         run.submit("fit.py", batch_options=BatchOptions(each=""))
     with pytest.raises(errors.InvalidField, match="empty"):
         run.quote("fit.py", each="")
+
+
+def test_a_pattern_that_the_shell_has_expanded_is_named() -> None:
+    for name in ("a.txt", "b.txt", "fit.py"):
+        Path(name).touch()
+    with pytest.raises(errors.InvalidField, match="expanded the pattern"):
+        run.submit("b.txt", "fit.py", batch_options=BatchOptions(each="a.txt"))

@@ -129,7 +129,13 @@ async def job_named(client: Client, job: str | None, privacy: str | None = None)
 
     An empty id is rejected, so that `quorate cancel "$UNSET"` cannot cancel another job.
     """
-    view = await client.status(await _find_own_newest(client, privacy) if job is None else job)
+    try:
+        view = await client.status(await _find_own_newest(client, privacy) if job is None else job)
+    except UnknownJob:
+        if batch_named(job):
+            fix = f"pass one of its jobs, which quorate list {job} shows"
+            raise UnknownJob(f"{job} is a batch, and this command takes a job", field="job", fix=fix) from None
+        raise
     if privacy is not None and _tier(privacy) is not _tier(view.privacy):
         message = f"the privacy tier of this job is {view.privacy}, not {privacy}"
         raise InvalidField(message, field="job", fix=f"pick a job from quorate list --privacy {privacy}")

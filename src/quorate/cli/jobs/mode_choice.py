@@ -84,16 +84,30 @@ def choose_job_mode(words: Sequence[str], options: JobOptions, further: Mode, ty
     return _check(mode | further, typed, runner)
 
 
-def require_batch_mode(command: Mode, options: JobOptions, batch: BatchOptions, **others: object) -> None:
+def require_batch_mode(
+    command: Mode, words: Sequence[str], options: JobOptions, batch: BatchOptions, **others: object
+) -> None:
     """Raise a UserError for an option that a batch does not honour. It honours none of the command's `others`."""
     if batch.each == "":
         raise InvalidField("the pattern is empty", field="each", fix="pass a pattern in quotes: 'data/*.csv'")
     if batch.each is None:
         name = "force" if batch.force else "out"
         raise ContradictoryOptions(f"--{name} needs --each", field=name, fix=f"add --each PATTERN, or omit --{name}")
+    if words and _looks_expanded(batch.each, words[0]):
+        message = f"the shell seems to have expanded the pattern to {batch.each} and {words[0]}"
+        raise InvalidField(message, field="each", fix="pass a pattern in quotes: 'data/*.csv'")
     for name in (name for name, value in others.items() if value):
         raise ContradictoryOptions(f"--{name} cannot be used with a batch (--each)", field=name, fix=f"omit --{name}")
     _check(Mode.EACH | command, list_typed(options))
+
+
+def _looks_expanded(pattern: str, program: str) -> bool:
+    """Return whether the word in the program's place is rather a second file of the same kind as `pattern`."""
+    from quorate.scripts.steps.job_step import is_step
+
+    suffix = Path(program).suffix
+    is_alike = suffix == Path(pattern).suffix and os.path.isfile(pattern) and os.path.isfile(program)
+    return is_alike and suffix not in ("", ".wasm", ".wat") and not is_step(program)
 
 
 def forced_here(options: JobOptions) -> JobOptions:

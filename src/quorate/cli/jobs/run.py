@@ -244,8 +244,10 @@ def submit(
     if batch_options != NO_BATCH:
         from quorate.cli.jobs.batch_submission import submit_batch
 
-        require_batch_mode(Mode.SUBMIT, options, batch_options, here=here, key=key)
+        require_batch_mode(Mode.SUBMIT, words, options, batch_options, here=here, key=key)
         return submit_batch(words, options, batch_options, output)
+    if "--each" in words:
+        render.note("--each goes to your program here; for a batch, put it before the program's name")
     # A job on the user's own node is stored, unlike a local run, so --key is allowed with --here.
     typed = list_typed(options, key="" if here else key)
     mode, runner = choose_job_mode(words, options, Mode.SUBMIT | Mode.HERE if here else Mode.SUBMIT, typed)
@@ -310,7 +312,7 @@ def quote(
     if each is not None:
         from quorate.cli.jobs.batch_submission import quote_batch
 
-        require_batch_mode(Mode.QUOTE, options, BatchOptions(each=each), details=details)
+        require_batch_mode(Mode.QUOTE, words, options, BatchOptions(each=each), details=details)
         return quote_batch(words, options, each, per_mille(colluders), output)
     mode, runner = choose_job_mode(words, options, Mode.QUOTE, list_typed(options))
     if runner:

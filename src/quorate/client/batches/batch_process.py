@@ -133,7 +133,11 @@ def cancel_batch(batch: Batch) -> BatchProgress:
         return batch.read_progress()
     with stop_feeder(batch):
         if batch.read_activity().state != "ended":
-            cancel_jobs(batch, batch.list_runs(("waiting", "running")))
+            try:
+                cancel_jobs(batch, batch.list_runs(("waiting", "running")))
+            except WorldError as error:
+                error.extend_fix("the batch starts no more jobs, but cancel it again to stop those under way")
+                raise
             batch.update_activity(state="cancelled", waits_for="", error=None)
     return batch.read_progress()
 
