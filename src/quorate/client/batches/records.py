@@ -10,10 +10,9 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-import sqlite3
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Literal, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeVar
 
 import msgspec
 
@@ -25,6 +24,9 @@ from quorate.files.private import lack_of_room, make_private_folder
 from quorate.home.config import home_folder
 from quorate.model.demands import Proof
 from quorate.model.units import MIB
+
+if TYPE_CHECKING:
+    import sqlite3
 
 ID_CHARACTERS = 8
 DATABASE = "batch.sqlite"
@@ -164,6 +166,8 @@ class Batch:
 
     @contextlib.contextmanager
     def _open(self) -> Iterator[sqlite3.Connection]:
+        import sqlite3  # slow import, which a user without batches does not need
+
         try:
             with contextlib.closing(sqlite3.connect(self.folder / DATABASE, timeout=BUSY_S)) as database, database:
                 yield database
