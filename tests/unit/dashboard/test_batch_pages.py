@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import msgspec
 import pytest
@@ -150,3 +151,13 @@ async def test_a_detached_map_has_a_page(batch: Batch) -> None:
     assert "call 0" in page
     assert "a detached map of top()" in words(page, "command")
     assert "--each" not in page
+
+
+async def test_the_headline_names_a_batch_that_is_between_two_jobs(batch: Batch) -> None:
+    total = SimpleNamespace(completed=0, failed=0, timed_out=0, rejected=0, cancelled=0)
+    counts = AsyncMock(return_value=SimpleNamespace(open=0, need_wraps=0, total=total))
+    client = SimpleNamespace(counts=counts, page=AsyncMock(return_value=SimpleNamespace(jobs=[], next="")))
+    request = PageRequest(client, ImmutableMultiDict(), {})
+    assert (await jobs.show(request)).headline.sentence == "A batch is under way"
+    batch.update_activity(state="ended")
+    assert (await jobs.show(request)).headline.sentence == "No job is running"

@@ -67,7 +67,8 @@ async def show(request: PageRequest) -> Page:
         "newest": cursor and f"/jobs?{urlencode(wanted)}",
     }
     found_needs = await needs(client, counts, stored)
-    return Page("jobs", _headline(counts, found_needs), facts, found_needs.cares, again_s=5 if found.grouped else 2)
+    headline = _headline(counts, found_needs, has_batch=any(not row.progress.is_over for row in stored.rows))
+    return Page("jobs", headline, facts, found_needs.cares, again_s=5 if found.grouped else 2)
 
 
 async def _list_single_jobs(client: Client, wanted: dict[str, str], cursor: str, stored: Sequence[Batch]) -> SingleJobs:
@@ -106,9 +107,11 @@ def _went_wrong(counts: Counts) -> int:
     return counts.total.failed + counts.total.timed_out + counts.total.rejected
 
 
-def _headline(counts: Counts, found: JobNeeds) -> Headline:
+def _headline(counts: Counts, found: JobNeeds, *, has_batch: bool) -> Headline:
+    """`has_batch` says that a batch is under way. Between two of its jobs, the node has none that is open."""
     total, wrong = counts.total, _went_wrong(counts) - found.overtaken
-    running = f"{counts.open:,} running" if counts.open else "No job is running"
+    without_jobs = "A batch is under way" if has_batch else "No job is running"
+    running = f"{counts.open:,} running" if counts.open else without_jobs
     more = f"In the last hour: {total.completed:,} completed, {wrong:,} unsuccessful, {total.cancelled:,} cancelled."
     if found.overtaken:
         more += f" {plural(found.overtaken, 'call')} came second to another, and changed nothing."
@@ -116,7 +119,7 @@ def _headline(counts: Counts, found: JobNeeds) -> Headline:
         more += f" Runs have failed in {found.partly_failed:,} of the completed jobs."
     if needy := found.needy:
         return Headline("warn", f"{running}, {needy:,} {'needs' if needy == 1 else 'need'} you", more)
-    return Headline("busy" if counts.open else "good", running, more)
+    return Headline("busy" if counts.open or has_batch else "good", running, more)
 
 
 async def needs(client: Client, counts: Counts, stored: batches.BatchList) -> JobNeeds:
