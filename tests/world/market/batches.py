@@ -9,8 +9,10 @@ from queue import SimpleQueue
 from threading import Thread
 from types import SimpleNamespace
 
+from quorate.client.batches.terms import read_vote_terms
 from quorate.client.blocking import Quorate
 from quorate.client.blocking_methods import Blocking
+from quorate.client.drafting.defaults import Fitted
 from quorate.client.functions.map_progress import MapProgress
 from quorate.client.functions.pacer import Pacer
 from quorate.client.functions.part_window import Part, PartWindow, StartedPart
@@ -53,8 +55,8 @@ class DraftBatch(PartWindow):
     """A batch of ready drafts. `places` has the index of each job's draft, and `outputs` the result of each draft."""
 
     def __init__(self, drafts, quote):
-        operators = [offer.operator for offer in quote.offers]
-        pacer = Pacer(operators, quote.risk.thin_operators, quote.replicas, drafts[0].limits.run_ms)
+        terms = read_vote_terms(Fitted(drafts[0], quote))
+        pacer = Pacer(terms["operators"], terms["operators_min"], terms["proof"].replicas, drafts[0].limits.run_ms)
         parts = [Part([place]) for place in range(len(drafts))]
         super().__init__(parts, MapProgress("batch", len(drafts), has_parts=True), pacer)
         self.places, self.outputs = {}, {}
