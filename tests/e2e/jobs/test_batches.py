@@ -147,19 +147,25 @@ def test_a_budget_that_ends_halfway_stops_the_batch_and_a_higher_one_continues_i
 
 
 def test_a_balance_that_ends_halfway_stops_the_batch_before_a_run_lacks_fuel(typed, network, client):
+    """All runs must have one price. So all four members must agree, as a round otherwise pays three or four, and the
+    output limit is too high for an array. The balance is set only when no refund can raise it any more."""
     write({f"in/{number}.txt": f"number {number}" for number in range(8)} | {"one.txt": "one"})
     write({"count.py": "print(sum(range(2_000_000)))\n"})
-    price = typed("run --json --away --each one.txt --out probe --runtime python-small count.py")["paid_micro"]
+    job = "--proof quorum --replication 4 --threshold 4 --output-kib 65536 --runtime python-small count.py"
+    typed(f"run --json --away --each one.txt --out probe {job}")
+    newest_first = [client.wait_settled(view.job) for view in client.list(1000)]
+    price = newest_first[0].paid_micro
     lender = network.client("client-2")
-    saved_micro = client.account().balance_micro - 7 * price
+    saved_micro = client.account().balance_micro - 11 * price // 2
     client.send(saved_micro, lender.parties.requester.hex())
     try:
-        batch = typed("submit --json --each 'in/*.txt' --runtime python-small count.py")["batch"]
+        batch = typed(f"submit --json --each 'in/*.txt' {job}")["batch"]
         assert "your balance does not cover" in typed(f"status {batch} --watch", errors.UnaffordableJob)
     finally:
         lender.send(saved_micro, client.parties.requester.hex())
     stopped = find_batch(batch).read_progress()
     assert 0 < stopped.done < 8
+    assert stopped.paid_micro == stopped.done * price
     assert not stopped.failed
 
 
