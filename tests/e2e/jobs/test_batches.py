@@ -150,7 +150,8 @@ def test_a_balance_that_ends_halfway_stops_the_batch_before_a_run_lacks_fuel(typ
     """All runs must have one price. So all four members must agree, as a round otherwise pays three or four, and the
     output limit is too high for an array. The balance is set only when no refund can raise it any more."""
     write({f"in/{number}.txt": f"number {number}" for number in range(8)} | {"one.txt": "one"})
-    write({"count.py": "print(sum(range(2_000_000)))\n"})
+    # Fuel is charged rounded up to a power of two, and varies a little between runs. This uses about 1.4 * 2**31.
+    write({"count.py": "print(sum(range(1_400_000)))\n"})
     job = "--proof quorum --replication 4 --threshold 4 --output-kib 65536 --runtime python-small count.py"
     typed(f"run --json --away --each one.txt --out probe {job}")
     newest_first = [client.wait_settled(view.job) for view in client.list(1000)]
