@@ -217,6 +217,9 @@ class Jobs:
         heard_later = {item.account for item in settled.payments if item.reason in earned}.intersection(
             member for tally in verdict.rounds for member in tally.silent
         )
+        # The members of an aborted round never open at the node, but can in a round that one of them has forced.
+        aborted = {slot.member for past in state.rounds if past.abort for slot in past.slots}
+        heard_later |= aborted.intersection(item.account for item in settled.payments)
         may_differ = bool(heard_later) and not (verdict.accepted or settled.accepted)
         must(may_differ or settled.verdict == value_digest(verdict), "ledger and node count the same", state.state)
         if verdict.accepted:

@@ -564,6 +564,9 @@ def on_settled(state: JobState, event: Settled, now: Millis) -> JobState:
         if (paid := find_paid_round(state)) is None:
             return _end_without_result(state, settlement, now)
         state = reopen_round(state, paid, now)
+    elif state.stage == "round" and (paid := find_paid_round(state)):
+        # The members of the open round stop now, and those that were paid may be offline again by its timeout.
+        state = reopen_round(state, paid, now)
     if state.stage == "delivering":
         known = {arrival.member for arrival in state.arrivals}
         state = replace(
