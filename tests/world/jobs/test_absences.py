@@ -145,7 +145,7 @@ def test_a_round_that_needs_every_vote_does_not_wait_a_day_for_a_job_of_minutes(
 
 
 @pytest.mark.parametrize(("liars", "is_split"), [(("p00",), False), (("p00", "p01"), True)])
-def test_differing_votes_count_as_split_only_if_no_absent_member_could_have_decided_them(liars, is_split):
+def test_differing_votes_count_as_split_only_if_an_absence_does_not_explain_them(liars, is_split):
     class Liars(Guests):
         def said(self, given):
             honest = super().said(given)
@@ -160,6 +160,39 @@ def test_differing_votes_count_as_split_only_if_no_absent_member_could_have_deci
         await world.computers["p03"].start()
 
     play(story, cast=Cast(providers=4, suspects=liars, guests=lambda town, name, dice: Liars(name, town.weather, dice)))
+
+
+def test_a_job_returns_at_once_to_an_earlier_round_that_the_ledger_has_paid_for():
+    class Liar(Guests):
+        def said(self, given):
+            honest = super().said(given)
+            return replace(honest, output=b"wrong") if self.name in liars else honest
+
+    liars = []
+
+    async def story(world: World):
+        job = await world.submit(vote(b"long 20", transfer_ms=5_000, wait_ms=200_000))
+        await asyncio.sleep(1)
+        first = {slot.member for slot in state_of(world, job).current.slots}
+        members = [name for name in world.town.providers if world.computers[name].node_id in first]
+        for name in set(world.town.providers) - set(members):
+            world.computers[name].role.engine.fill_slots(10_000)
+        liars.append(members[0])
+        absent = world.computers[members[1]]
+        while not any(slot.commit for slot in state_of(world, job).current.slots if slot.member == absent.node_id):
+            await asyncio.sleep(0.001)
+        await absent.kill()
+        while len(state_of(world, job).rounds) < 2:
+            await asyncio.sleep(1)
+        await absent.start()
+        assert await world.result(job) == output(b"long 20")
+        state = state_of(world, job)
+        assert state.ended_ms - state.settled_ms < 5_000
+
+    suspects = tuple(f"p{number:02}" for number in range(8))
+    play(
+        story, cast=Cast(providers=8, suspects=suspects, guests=lambda town, name, dice: Liar(name, town.weather, dice))
+    )
 
 
 def test_a_job_of_seconds_replaces_every_member_that_drops_out():

@@ -108,15 +108,17 @@ def must_stay_open(state: JobState, now: Millis) -> bool:
 
 
 def is_split(state: JobState) -> bool:
-    """Return whether the votes of the latest round differ, and its absent members could not have made a quorum."""
-    if not state.rounds:
-        return False
-    current = state.current
-    openings = [slot.opening for slot in current.slots if slot.opening]
+    """Return whether the votes of the latest round differ, and absent members do not explain the lack of a quorum.
+
+    Beside one liar, each absence costs a round or a substitute. It is no explanation if a quorum's votes all differ.
+    """
+    openings = [slot.opening for past in state.rounds[-1:] for slot in past.slots if slot.opening]
     votes = Counter(vote for vote in map(vote_of, openings) if vote is not None)
-    absent = sum(slot.opening is None and slot.may_have_been_away for slot in current.slots)
-    best = max(votes.values(), default=0) + min(absent, current.width - len(openings))
-    return len(votes) > 1 and not (absent and best >= method_of(state.terms.proof).needed(current.width))
+    if len(votes) < 2:
+        return False
+    is_scattered = len(votes) == votes.total() >= method_of(state.terms.proof).needed(state.current.width)
+    unheard = (slot for past in state.rounds for slot in past.slots if slot.opening is None)
+    return is_scattered or not any(slot.may_have_been_away for slot in unheard)
 
 
 def may_begin_again(state: JobState, slot: Slot, now: Millis) -> bool:
