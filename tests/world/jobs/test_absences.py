@@ -185,6 +185,10 @@ def test_a_job_returns_at_once_to_an_earlier_round_that_the_ledger_has_paid_for(
         while len(state_of(world, job).rounds) < 2:
             await asyncio.sleep(1)
         await absent.start()
+        for _ in range(2):  # each restart extends the second round, until the first has been forced
+            await asyncio.sleep(150)
+            await world.nodes[0].kill()
+            await world.nodes[0].start()
         assert await world.result(job) == output(b"long 20")
         state = state_of(world, job)
         assert state.ended_ms - state.settled_ms < 5_000
