@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from quorate import errors
 from quorate.client.functions.pacer import Pacer
 from quorate.model.responses.views import DISAGREE
 from quorate.model.units import DAY_MS, HOUR_MS
@@ -44,6 +45,19 @@ def test_nothing_starts_while_the_pool_is_too_thin_for_the_quoted_odds():
     assert rules.count_room(pool(*[4] * 6, away=3), []) == 0
     assert rules.shortage == "only 3 operators are online, and the quoted odds need 4"
     assert (rules.count_room(pool(*[4] * 6, away=2), []), rules.shortage) == (7, "")
+
+
+def test_an_operator_that_is_excluded_does_not_make_up_for_an_absent_one():
+    def quote(numbers):
+        return SimpleNamespace(offers=[SimpleNamespace(operator=f"o{number}") for number in numbers])
+
+    rules = Pacer([f"o{number}" for number in range(12)], 8, 4, HOUR_MS)
+    assert rules.count_room(pool(*[4] * 12, away=4), [])
+    rules.observe_quote(quote(range(4, 12)))
+    with pytest.raises(errors.CohortTooLarge, match="only 7 operators can be drawn, and the quoted odds need 8"):
+        rules.observe_quote(quote(range(5, 12)))
+    rules.count_room(pool(*[4] * 12), [])
+    rules.observe_quote(quote(range(7, 12)))  # nobody is absent, so waiting would not help
 
 
 @pytest.mark.parametrize(

@@ -36,6 +36,7 @@ class Pacer:
         """Why the batch is waiting for operators, or empty."""
         self._operators = set(operators)
         self._eligible = set(operators)
+        self._online: set[str] = set()
         self._operators_min = operators_min
         self._replicas = replicas
         # A job may wait for a day. Half of it is left as a margin for slow providers.
@@ -43,15 +44,22 @@ class Pacer:
         self._jobs_seen: set[str] = set()
 
     def observe_quote(self, quote: Quote) -> None:
-        """Note who can be drawn now. Operators may have joined, and the node may have excluded some for lying."""
+        """Note who can be drawn for the next job. Operators may have joined, and the node may have excluded some for
+        lying. Raise CohortTooLarge if a third of the others is absent, because the job would have fewer rounds."""
         self._eligible = {offer.operator for offer in quote.offers}
         self._operators |= self._eligible
+        others = self._operators - (self._online - self._eligible)
+        needed = min(self._operators_min, -(-2 * len(others) // 3))
+        if len(self._eligible) < needed:
+            message = f"only {len(self._eligible)} operators can be drawn, and the quoted odds need {needed}"
+            raise errors.CohortTooLarge(message, field="replicas", fix="wait until more providers are online")
 
     def count_room(self, providers: Sequence[ProviderView], unfinished: Sequence[JobView]) -> int:
         """Return how many more jobs to start now, beside the `unfinished` ones."""
         self._adjust_poll_time(unfinished)
         ready = [one for one in providers if one.state == "ready" and one.operator in self._operators]
-        online = len({one.operator for one in ready})
+        self._online = {one.operator for one in ready}
+        online = len(self._online)
         self.shortage = ""
         if online < self._operators_min:
             self.shortage = f"only {online} operators are online, and the quoted odds need {self._operators_min}"
