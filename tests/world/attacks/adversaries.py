@@ -344,6 +344,7 @@ def _fill_honest_slots(world: World) -> None:
         engine = world.computers[name].role.engine
         if name in world.town.ways:
             engine._slots = asyncio.Semaphore(sum(JOBS.values()))  # an adversary starts every job at once
+            world.computers[name].role.runs.holds._turns._slots = sum(JOBS.values())
         else:
             engine.fill_slots(dice.uniform(5, CLOCKS_MS["transfer_ms"] / 3000))
 

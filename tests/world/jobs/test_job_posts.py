@@ -17,7 +17,7 @@ from quorate.api.endpoints import JobName, job_posts
 from quorate.cli.access import team as commands
 from quorate.client.teams.job_copies import CopyChanges, copy_of
 from quorate.crypto.digests import value_digest
-from quorate.dashboard.pages import jobs
+from quorate.dashboard.pages import batches, jobs
 from quorate.model.users.job_posts import POST_DOMAIN, JobPost, JobThread, SignedPost
 from quorate.node.access import job_posts as book
 
@@ -169,8 +169,7 @@ def test_a_call_that_came_second_needs_nobody() -> None:
         head = await client.contract(await client.deploy(CONTRACT))
         call = Job.builder().call(head, "one", deposit_micro=1).build()
         await client.wait_all(await client.submit_many([call, call]))
-        assert await jobs.needs(client, await client.counts()) == jobs.JobNeeds(
-            [], without_key=0, overtaken=1, partly_failed=0
-        )
+        found = await jobs.needs(client, await client.counts(), batches.BatchList([], [], []))
+        assert found == jobs.JobNeeds([], needy=0, overtaken=1, partly_failed=0)
 
     play(story, providers=4)

@@ -31,6 +31,8 @@ DAY_S = 86_400
 LARGE = b"large enough for a file" * 2_000
 COUNTER = assemble((Path(__file__).parents[3] / "examples" / "contracts" / "counter.mha").read_text())
 FOR_EVER = {"believed", "own_offer", "blob_readers_added"}
+BY_COUNT = {"work"}
+"""A provider keeps a fixed number of its latest runs for `node earnings`, however old they are."""
 OF_OFFERS = {"offer", "stamp", "calendar", "last_use"}
 """Providers go on making offers."""
 
@@ -97,7 +99,7 @@ def test_blobs_go_after_2_and_30_days_and_the_rest_after_a_year() -> None:
         assert blobs(provider) == at_provider != set()
         await later(0.11)
         assert not blobs(provider)
-        assert set(rows(provider)) == {"old_lease", "volume_lease", "calendar", *FOR_EVER}
+        assert set(rows(provider)) == {"old_lease", "volume_lease", "calendar", *FOR_EVER, *BY_COUNT}
         await later(27.89)
         assert blobs(node) == at_node
         assert await world.result(jobs[0]) == b"cba"
@@ -114,7 +116,7 @@ def test_blobs_go_after_2_and_30_days_and_the_rest_after_a_year() -> None:
         await later(0.3)
         with pytest.raises(UnknownJob, match="365 days"):
             await client.status(jobs[0])
-        assert set(rows(provider)) == FOR_EVER
+        assert set(rows(provider)) == FOR_EVER | BY_COUNT
         assert set(rows(node)) <= FOR_EVER | OF_OFFERS | {"access_log", "access_pages", "experience"}
         assert "submit" not in {line.verb for line in (await client.access.log(1_000)).lines}
         assert not stamps.keys() & dict(node.disk.store.scan("stamp")).keys()
