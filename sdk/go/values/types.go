@@ -5526,8 +5526,8 @@ type JobList struct {
 // runs_failed: How many runs of a `completed` array, or calls of a `map`, have failed. Only a client that can open the
 // result knows that. It is None otherwise, and for other jobs. runs: The number of runs or calls among which
 // `runs_failed` were counted, or None. away: How many providers of this round are offline, and keep their places until
-// they return. is_split: Whether the providers of the latest round have revealed different results, and the lack of a
-// quorum is not due to providers that were away. wait: What the job waits for, and for about how long. It is None
+// they return. has_split_vote: Whether the providers of the latest round have revealed different results, and the lack
+// of a quorum is not due to providers that were away. wait: What the job waits for, and for about how long. It is None
 // unless a provider reports that it has no free slot, or too few are online. Providers report that from protocol 14
 // on.
 type JobView struct {
@@ -5584,7 +5584,7 @@ type JobView struct {
 	RunsFailed     *int64      `json:"runs_failed"`
 	Runs           *int64      `json:"runs"`
 	Away           int64       `json:"away"`
-	IsSplit        bool        `json:"is_split"`
+	HasSplitVote   bool        `json:"has_split_vote"`
 	Wait           *Wait       `json:"wait"`
 }
 

@@ -64,7 +64,7 @@ class FakeClient:
     def status(self, job: str) -> SimpleNamespace:
         error = errors.TransferTimeout.__name__ if int(job, 16) in self._lost else ""
         ended = job in self._polled
-        vote = {"replicas": 4, "replied": 0, "away": 0, "agreed": 3, "round": 1, "is_split": False, "detail": ""}
+        vote = {"replicas": 4, "replied": 0, "away": 0, "agreed": 3, "round": 1, "has_split_vote": False, "detail": ""}
         stage = {"state": "ended" if ended else "running", "ended": ended, "settled": ended, "needs_wraps": False}
         price = {"paid_micro": PRICE_MICRO, "price_max_micro": PRICE_MICRO}
         return SimpleNamespace(job=job, error=error, output_media="", elements=1, **price, **vote, **stage)

@@ -23,7 +23,7 @@ def pacer(run_ms=HOUR_MS):
 
 def job(**facts):
     usual = {"job": "", "replicas": 4, "replied": 0, "away": 0, "ended": False, "round": 1, "state": "rejected"}
-    return SimpleNamespace(**usual | {"error": "", "detail": "", "is_split": False} | facts)
+    return SimpleNamespace(**usual | {"error": "", "detail": "", "has_split_vote": False} | facts)
 
 
 def test_the_window_has_seven_places_for_four_slots():
@@ -66,7 +66,7 @@ def test_an_operator_that_is_excluded_does_not_make_up_for_an_absent_one():
         (job(error="TransferTimeout"), 2, True),
         (job(error="TransferTimeout"), 3, False),
         (job(error="JobRejected"), 0, True),
-        (job(error="JobRejected", is_split=True), 0, False),
+        (job(error="JobRejected", has_split_vote=True), 0, False),
         (job(error="JobRejected", detail=DISAGREE), 0, False),
         (job(error="RunTimeout"), 0, False),
         (job(error="JobFailed"), 0, False),

@@ -144,8 +144,8 @@ def test_a_round_that_needs_every_vote_does_not_wait_a_day_for_a_job_of_minutes(
     play(story, providers=4)
 
 
-@pytest.mark.parametrize(("liars", "is_split"), [(("p00",), False), (("p00", "p01"), True)])
-def test_differing_votes_count_as_split_only_if_an_absence_does_not_explain_them(liars, is_split):
+@pytest.mark.parametrize(("liars", "has_split_vote"), [(("p00",), False), (("p00", "p01"), True)])
+def test_differing_votes_count_as_split_only_if_an_absence_does_not_explain_them(liars, has_split_vote):
     class Liars(Guests):
         def said(self, given):
             honest = super().said(given)
@@ -156,7 +156,7 @@ def test_differing_votes_count_as_split_only_if_an_absence_does_not_explain_them
         await world.computers["p03"].kill()
         with pytest.raises(errors.JobRejected):
             await world.result(job)
-        assert (await world.customers[0].status(job)).is_split is is_split
+        assert (await world.customers[0].status(job)).has_split_vote is has_split_vote
         await world.computers["p03"].start()
 
     play(story, cast=Cast(providers=4, suspects=liars, guests=lambda town, name, dice: Liars(name, town.weather, dice)))

@@ -83,6 +83,7 @@ class Pacer:
 
         A split vote is not repeated: it is paid for, and each repeat would be another chance for colluders.
         """
-        if redraws >= REDRAWS_MAX or view.state == "cancelled" or view.is_split or view.detail.startswith(DISAGREE):
+        has_split_vote = view.has_split_vote or view.detail.startswith(DISAGREE)
+        if redraws >= REDRAWS_MAX or view.state == "cancelled" or has_split_vote:
             return False
         return view.error in LOST_MEMBERS or not view.round

@@ -107,7 +107,7 @@ def must_stay_open(state: JobState, now: Millis) -> bool:
     return can_reach_quorum(state) and (bool(count_missing_members(state)) or awaits_every_member(state, now))
 
 
-def is_split(state: JobState) -> bool:
+def has_split_vote(state: JobState) -> bool:
     """Return whether the votes of the latest round differ, and absent members do not explain the lack of a quorum.
 
     Beside one liar, each absence costs a round or a substitute. It is no explanation if a quorum's votes all differ.

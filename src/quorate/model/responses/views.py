@@ -91,7 +91,7 @@ class JobView(msgspec.Struct, frozen=True):
             open the result knows that. It is None otherwise, and for other jobs.
         runs: The number of runs or calls among which `runs_failed` were counted, or None.
         away: How many providers of this round are offline, and keep their places until they return.
-        is_split: Whether the providers of the latest round have revealed different results, and the lack of a
+        has_split_vote: Whether the providers of the latest round have revealed different results, and the lack of a
             quorum is not due to providers that were away.
         wait: What the job waits for, and for about how long. It is None unless a provider reports that it has no free
             slot, or too few are online. Providers report that from protocol 14 on.
@@ -150,7 +150,7 @@ class JobView(msgspec.Struct, frozen=True):
     runs_failed: int | None = None
     runs: int | None = None
     away: Small = 0
-    is_split: bool = False
+    has_split_vote: bool = False
     wait: Wait | None = None
 
     def __post_init__(self) -> None:

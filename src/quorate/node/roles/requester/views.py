@@ -16,7 +16,7 @@ from quorate.crypto.digests import body_digest, value_digest
 from quorate.errors import JobError, NotFinished, QuorateError, ResultGone
 from quorate.jobs.explain import list_outvoted_operators, list_setbacks
 from quorate.jobs.requester import local_jobs
-from quorate.jobs.requester.absences import count_missing_members, is_split
+from quorate.jobs.requester.absences import count_missing_members, has_split_vote
 from quorate.jobs.requester.endings import ABANDONED
 from quorate.jobs.requester.receipt import KeptKeys, list_drawn_members
 from quorate.jobs.requester.receipt import build_receipt as concluded
@@ -270,7 +270,7 @@ def view_of(state: JobState, now_ms: Millis, *, notes: bool = True, wait: Wait |
         entry=job.core.program.entry,
         contract=job.core.call.contract.hex() if job.core.call else "",
         away=sum(bool(slot.away_ms) for slot in state.current.live) if state.stage == "round" else 0,
-        is_split=is_split(state),
+        has_split_vote=has_split_vote(state),
         wait=wait,
     )
 
