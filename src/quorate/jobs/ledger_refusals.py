@@ -5,7 +5,7 @@ from __future__ import annotations
 from quorate import errors
 from quorate.ledger.status_codes import Status
 from quorate.model.transaction import NOT_NOW
-from quorate.model.units import DAY_MS, HOUR_MS
+from quorate.model.units import format_roughly
 
 FIX = "; fix: "
 SET_CLOCK = "correct this machine's clock; if it is right, check the ledger's clock with quorate node status"
@@ -105,7 +105,7 @@ def describe_clock_jump(leap_ms: int) -> str:
     `leap_ms` milliseconds.
     """
     fix = "correct it; if it is right, run quorate ledger confirm-clock on its machine"
-    return f"{_CLOCK_PREFIX}has jumped {_format_duration(leap_ms)} ahead{FIX}{fix}"
+    return f"{_CLOCK_PREFIX}has jumped {format_roughly(leap_ms)} ahead{FIX}{fix}"
 
 
 def describe_clock_lag(behind_ms: int) -> str:
@@ -113,7 +113,7 @@ def describe_clock_lag(behind_ms: int) -> str:
     milliseconds earlier than its last block.
     """
     fix = "correct it; if it is right, the block is dated ahead, so wait that long"
-    return f"{_CLOCK_PREFIX}is {_format_duration(behind_ms)} behind its last block{FIX}{fix}"
+    return f"{_CLOCK_PREFIX}is {format_roughly(behind_ms)} behind its last block{FIX}{fix}"
 
 
 def is_about_clock(detail: str) -> bool:
@@ -135,12 +135,3 @@ def build_unavailable_error(detail: str, field: str = "ledger") -> errors.Quorat
         return errors.ClockSkew(f"the ledger is not accepting work: {why}", field="clock", fix=fix)
     fix = "free some disk space on the sequencer's machine, then try again"
     return errors.DiskFull(f"the ledger is not accepting new work: {detail}", field=field, fix=fix)
-
-
-def _format_duration(ms: int) -> str:
-    """Return `ms` milliseconds as text, rounded to days, hours or minutes, such as "3 h"."""
-    if ms > 36 * HOUR_MS:
-        return f"{round(ms / DAY_MS)} days"
-    if ms > 2 * HOUR_MS:
-        return f"{round(ms / HOUR_MS)} h"
-    return f"{round(ms / 60_000)} min"

@@ -72,3 +72,14 @@ def digest_named(text: str, field: str = "digest") -> Digest:
             f"{text[:80]!r} is not a valid digest", field=field, limit=limit, fix="pass the complete digest"
         )
     return Digest(bytes.fromhex(text))
+
+
+def format_roughly(span_ms: int) -> str:
+    """Return a span of time, rounded to whole seconds, minutes, hours or days, such as `3 h`."""
+    if span_ms < MINUTE_MS:
+        return f"{round(span_ms / 1000)} s"
+    if span_ms < 2 * HOUR_MS:
+        return f"{round(span_ms / MINUTE_MS)} min"
+    if span_ms <= 36 * HOUR_MS:
+        return f"{round(span_ms / HOUR_MS)} h"
+    return f"{round(span_ms / DAY_MS)} days"

@@ -4,7 +4,7 @@ from typing import Literal
 
 import msgspec
 
-from quorate.model.units import HOUR_MS, MINUTE_MS, Small
+from quorate.model.units import MINUTE_MS, Small, format_roughly
 
 
 class Wait(msgspec.Struct, frozen=True, kw_only=True):
@@ -31,25 +31,17 @@ class Wait(msgspec.Struct, frozen=True, kw_only=True):
     def length(self) -> str:
         """The expected length of the wait in a few words, such as `about 12 min`."""
         if self.estimate_ms is None:
-            return f"length unknown, gives up after {_format_roughly(self.limit_ms)}"
+            return f"length unknown, gives up after {format_roughly(self.limit_ms)}"
         if self.estimate_ms > self.limit_ms:
             chance = "possibly" if self.is_by_limits else "probably"
-            return f"{chance} longer than the {_format_roughly(self.limit_ms)} after which it gives up"
+            return f"{chance} longer than the {format_roughly(self.limit_ms)} after which it gives up"
         if self.estimate_ms < MINUTE_MS:
             return "less than a minute"
         if self.is_by_limits:
-            return f"up to {_format_roughly(self.estimate_ms)} by time limits"
-        return f"about {_format_roughly(self.estimate_ms)}"
+            return f"up to {format_roughly(self.estimate_ms)} by time limits"
+        return f"about {format_roughly(self.estimate_ms)}"
 
     @property
     def summary(self) -> str:
         """The busy providers and the expected length, such as `4 of 4 providers busy; about 12 min`."""
         return f"{self.busy} of {self.providers} providers busy; {self.length}"
-
-
-def _format_roughly(span_ms: int) -> str:
-    if span_ms < MINUTE_MS:
-        return f"{round(span_ms / 1000)} s"
-    if span_ms < 2 * HOUR_MS:
-        return f"{round(span_ms / MINUTE_MS)} min"
-    return f"{round(span_ms / HOUR_MS)} h"
