@@ -61,6 +61,8 @@ class Pacer:
         self._online = {one.operator for one in ready}
         online = len(self._online)
         self.shortage = ""
+        # This spares a waiting batch a draft and a quote at each poll. It cannot replace the check in `observe_quote`,
+        # because a provider may leave after this list was made, and the list does not show who is excluded.
         if online < self._operators_min:
             self.shortage = f"only {online} operators are online, and the quoted odds need {self._operators_min}"
             return 0
