@@ -52,3 +52,10 @@ def test_a_pattern_that_the_shell_has_expanded_is_named() -> None:
         Path(name).touch()
     with pytest.raises(errors.InvalidField, match="expanded the pattern"):
         run.submit("b.txt", "fit.py", batch_options=BatchOptions(each="a.txt"))
+
+
+def test_submit_notes_an_each_that_goes_to_the_program(capsys: pytest.CaptureFixture[str]) -> None:
+    for words, is_noted in ((["--each", "*.txt"], True), (["--eachother"], False)):
+        with pytest.raises(errors.UserError, match=r"absent\.wasm"):
+            run.submit("absent.wasm", *words)
+        assert ("--each goes to your program" in capsys.readouterr().err) is is_noted

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import os
 from pathlib import Path
@@ -12,7 +13,7 @@ import pytest
 from tests.support.programs.native import native_visible
 
 from quorate import errors
-from quorate.cli.jobs import batch_commands, batch_feeder
+from quorate.cli.jobs import batch_commands, batch_feeder, cancellation, logs
 from quorate.cli.jobs.each_run import draft_each
 from quorate.cli.options.job_options import JobOptions
 from quorate.client.batches import batch_process
@@ -114,6 +115,37 @@ def test_a_damaged_batch_is_skipped_unless_it_is_named(batch, feeders, capsys):
     assert "00000000 cannot be used" in " ".join(capsys.readouterr().err.split())
     with pytest.raises(errors.WorldError, match="cannot be used"):
         find_batch("00000000")
+
+
+def test_logs_says_that_an_id_names_a_batch(batch, feeders, monkeypatch):
+    async def status(job):
+        raise errors.UnknownJob("there is no such job")
+
+    monkeypatch.setattr(logs, "with_sender", lambda job, work: asyncio.run(work(SimpleNamespace(status=status))))
+    start(batch, [RUN])
+    with pytest.raises(errors.UnknownJob, match=f"{batch.id} is a batch.*quorate list {batch.id}"):
+        logs.logs(batch.id)
+    with pytest.raises(errors.UnknownJob, match="no such job"):
+        logs.logs("00000000")
+
+
+def test_a_cancel_while_the_node_is_down_stops_the_feeder_and_can_be_repeated(batch, feeders, monkeypatch):
+    start(batch, [RUN._replace(state="running", key="aa")])
+    monkeypatch.setattr(batch_process, "keyring_of", lambda home: SimpleNamespace(job_under=bytes.fromhex))
+    with pytest.raises(errors.NoNetwork, match="cancel it again"):
+        cancellation.cancel_one(batch.id, None, is_json=False)
+    assert not batch_process.resume(batch)
+    progress = batch.read_progress()
+    assert (progress.state, len(feeders)) == ("stopped", 1)
+    assert f"run quorate cancel {batch.id} again" in str(progress.error.rebuild())
+
+    node = SimpleNamespace(
+        cancel=lambda job: SimpleNamespace(job=job),
+        wait_all=lambda jobs: [SimpleNamespace(job=job, paid_micro=7, has_result=False) for job in jobs],
+    )
+    monkeypatch.setattr(batch_process, "connect", lambda home: contextlib.nullcontext(node))
+    assert cancellation.cancel_one(batch.id, None, is_json=False) == 0
+    assert (batch.read_progress().state, batch.read_payments()) == ("cancelled", {"aa": 7})
 
 
 def store(batch: Batch, program: str, **options: object) -> BatchOrder:
