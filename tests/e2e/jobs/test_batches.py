@@ -98,6 +98,14 @@ def test_a_batch_saves_its_results_and_the_same_command_runs_only_what_is_missin
     assert len({run["job"] for run in typed(f"result {batch} --json")["elements"]} - jobs) == 1
 
 
+def test_the_directory_of_the_results_exists_although_no_run_has_written_anything(typed):
+    silent = '(module (import "wasi_snapshot_preview1" "proc_exit" (func (param i32))) (memory (export "memory") 1)'
+    write({"a.txt": "a", "silent.wat": f'{silent} (func (export "_start")))'})
+    batch = typed("submit --json --each '*.txt' --out results silent.wat")["batch"]
+    assert typed(f"status {batch} --watch --json")["done"] == 1
+    assert os.listdir(typed(f"result {batch} --json")["directory"]) == []
+
+
 def test_a_batch_whose_feeder_is_killed_goes_on_and_pays_for_each_run_once(typed, client):
     write({f"in/{number}.txt": f"number {number}" for number in range(14)} | {"upper.py": UPPER})
     command = "submit --json --each 'in/*.txt' --runtime python-small --name killed upper.py"

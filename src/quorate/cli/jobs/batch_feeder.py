@@ -64,6 +64,9 @@ def _feed(batch: Batch) -> None:
                     CallRuns(batch).feed(compute, partial(batch_process.is_wanted, batch))
                 return
             drafts = drafts or _redraft(batch, order)
+            # `result` prints this directory even if no run writes anything. Saving a result reports any error.
+            with contextlib.suppress(OSError):
+                Path(order.results).mkdir(parents=True, exist_ok=True)
             with connect() as compute, open_results(drafts, Path(order.out) if order.out else None) as results:
                 BatchRuns(drafts, results, batch).feed(compute, partial(batch_process.is_wanted, batch))
             return
