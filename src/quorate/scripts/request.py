@@ -40,6 +40,8 @@ class RunRequest:
     container: bool = False
     """Whether `program` is a saved image. `arguments` are then the whole command if they begin with a program, and
     otherwise go to the image's entry point. Without them, the image's own command runs."""
+    share_private_image: bool = False
+    """Whether providers may read an image that its registry gives only to users who have logged in."""
     use_entrypoint: bool = False
     """Whether `arguments` go to the image's entry point even if they begin with a program, as in Docker."""
     entrypoint_files: Sequence[Named] = ()
