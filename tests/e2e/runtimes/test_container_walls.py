@@ -21,8 +21,8 @@ from tests.support.repository import ROOT
 from quorate.crypto.digests import blob_digest
 from quorate.errors import InvalidField, QuotaReached, TooLarge
 from quorate.execute import landlock
-from quorate.execute.containers import engine
-from quorate.execute.containers.engine import Containers, ImageRoots, diagnose_containers
+from quorate.execute.containers import roots as image_roots
+from quorate.execute.containers.engine import Containers, diagnose_containers
 from quorate.execute.containers.packing import oci_archive
 from quorate.execute.containers.task import ContainerTask, LargeImage, container_entry
 from quorate.execute.engine import Execution, Limits
@@ -166,8 +166,8 @@ def test_unused_images_make_room_and_used_ones_stay(
     machine: Machine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv(LIMIT_VARIABLE, "3")
-    monkeypatch.setattr(engine, "INLINE_UNPACKED_BYTES_MAX", MIB)
-    roots = ImageRoots(tmp_path, machine.containers.supervisors)
+    monkeypatch.setattr(image_roots, "INLINE_UNPACKED_BYTES_MAX", MIB)
+    roots = image_roots.ImageRoots(tmp_path, machine.containers.supervisors)
     images = (oci_archive([layer(entry(name, bytes(900_000)))], {}) for name in "abcd")
     first, *others = (machine._replace(image=image).task("") for image in images)
 
@@ -178,7 +178,7 @@ def test_unused_images_make_room_and_used_ones_stay(
                     pass
 
     machine.runner.run(story())
-    assert {path.name for path in tmp_path.glob(f"roots/*/{engine.ROOT}/?")} == {"a", "c", "d"}
+    assert {path.name for path in tmp_path.glob(f"roots/*/{image_roots.ROOT}/?")} == {"a", "c", "d"}
 
 
 def revised(task: ContainerTask) -> ContainerTask:
