@@ -291,6 +291,9 @@ class Chunks(Protocol):
 
     def put(self, data: Digest, number: int, chunk: bytes) -> None: ...
 
+    def move(self, source: Digest, target: Digest) -> None:
+        """Move all chunks of one set to another, durably and without copying. After an error, some may have moved."""
+
     def drop_cached(self, data: Digest, number: int) -> None:
         """Free the memory that caches a chunk which will not be read soon. The chunk stays. This never fails."""
 

@@ -31,6 +31,16 @@ def test_chunks_are_kept_by_set_and_number(tmp_path: Path, in_files: bool) -> No
         assert (chunks.numbers(ONE), chunks.read(OTHER, 0, 0, 9)) == (set(), b"first")
 
 
+@pytest.mark.parametrize("in_files", [True, False])
+def test_moved_chunks_replace_those_of_the_target(tmp_path: Path, in_files: bool) -> None:
+    chunks = ChunkFolder(tmp_path / "data", 100, 0) if in_files else MemoryChunks()
+    for data, number, chunk in ((ONE, 0, b"first"), (ONE, 1, b"second"), (OTHER, 1, b"damaged")):
+        chunks.put(data, number, chunk)
+    chunks.move(ONE, OTHER)
+    assert chunks.numbers(ONE) == set()
+    assert [chunks.read(OTHER, number, 0, 9) for number in (0, 1)] == [b"first", b"second"]
+
+
 def test_a_write_that_fails_is_a_typed_error_and_leaves_nothing(tmp_path: Path) -> None:
     (tmp_path / ONE.hex() / "0").mkdir(parents=True)
     with pytest.raises(WorldError, match="writing under"):

@@ -50,6 +50,14 @@ class ChunkFolder:
             with open_private_replacement(folder / str(number), draft=folder / _UNFINISHED) as file:
                 file.write(chunk)
 
+    def move(self, source: Digest, target: Digest) -> None:
+        folder = self._folder / target.hex()
+        with self._map_errors("writing"):
+            make_private_folder(folder)
+            for number in self.numbers(source):
+                os.replace(self._folder / source.hex() / str(number), folder / str(number))
+            sync_folder(folder)
+
     def drop_cached(self, data: Digest, number: int) -> None:
         if hasattr(os, "posix_fadvise"):
             with contextlib.suppress(OSError), open(f"{self._folder}/{data.hex()}/{number}", "rb", buffering=0) as file:

@@ -97,6 +97,52 @@ async def test_chunks_are_made_in_order_while_one_is_stored_and_an_error_stops_b
     assert all(room.data.chunks.read(use.digest, number, 0, 9) == bytes([number]) for number in stored)
 
 
+async def keep_new(room: Room, name: str, made: list[int], holder: bytes = b"job") -> None:
+    async def make(number: int) -> bytes:
+        made.append(number)
+        return SETS[name][1][number]
+
+    await room.data.keep_new(holder, SIZE, KeepTerms(DAY_MS, b"reader"), make, lambda: chunk_list(SETS[name][0]))
+
+
+async def test_a_new_result_is_made_once_and_may_equal_a_stored_one(room: Room) -> None:
+    made: list[int] = []
+    await keep_new(room, "a", made)
+    await keep_new(room, "a", made, b"other job")
+    await room.data.drop_kept(b"job")
+    room.restart()
+    await room.data.sweep()
+    assert made == [0, 0]
+    assert [path.name for path in room.folder.iterdir()] == [USES["a"].digest.hex()]
+    assert room.data.chunks.read(USES["a"].digest, 0, 0, 2 * SIZE) == SETS["a"][1][0]
+
+
+async def test_a_new_result_beyond_the_offer_is_refused_before_a_chunk_is_made(room: Room) -> None:
+    made: list[int] = []
+    room.data.offered_bytes = stored_bytes(SIZE) - 1
+    with pytest.raises(DiskFull):
+        await keep_new(room, "a", made)
+    assert (made, room.data.sets) == ([], {})
+
+
+@pytest.mark.parametrize("step", ["put", "move", "remove"])
+async def test_a_kill_after_any_step_of_a_new_result_leaves_nothing(room: Room, step: str) -> None:
+    usual = getattr(room.data.chunks, step)
+
+    def act_and_die(*arguments: object) -> None:
+        usual(*arguments)
+        raise InterruptedError
+
+    setattr(room.data.chunks, step, act_and_die)
+    with pytest.raises(InterruptedError):
+        await keep_new(room, "a", [])
+    assert list(room.folder.glob("*/0"))
+    room.time_ms += 1
+    room.restart()
+    await room.data.sweep()
+    assert (list(room.folder.iterdir()), room.data.sets, room.data.kept) == ([], {}, {})
+
+
 async def test_the_set_with_the_oldest_use_makes_room_but_only_for_bytes_that_came(room: Room) -> None:
     await room.fetch("abca")
     room.restart()

@@ -166,6 +166,10 @@ class MemoryChunks:
     def put(self, data: Digest, number: int, chunk: bytes) -> None:
         self.files[data, number] = chunk
 
+    def move(self, source: Digest, target: Digest) -> None:
+        for number in self.numbers(source):
+            self.files[target, number] = self.files.pop((source, number))
+
     def drop_cached(self, data: Digest, number: int) -> None:
         """This disk has no cache."""
 

@@ -4,6 +4,8 @@
 - A set that a provider has fetched stays for a week after its last job, or until another set needs the space.
 - A *kept* set holds the large files of a result, and stays until it is dropped or expires. It can be evicted only
   once its requester has fetched it, which makes it a *spare*.
+- A *draft* holds the chunks of a result while they are made. It has expired from the start, so the next sweep removes
+  it after a failure or a restart.
 
 The jobs of one organisation may use one set of any size, or several sets in half of the space. The organisation that
 stores the most is evicted first. Rows are saved outside of turns, so a full disk fails the caller but not the node.
@@ -12,6 +14,7 @@ stores the most is evicted first. Rows are saved outside of turns, so a full dis
 from __future__ import annotations
 
 import asyncio
+import itertools
 import logging
 from collections import Counter, deque
 from collections.abc import Awaitable, Callable, Iterable
@@ -23,7 +26,7 @@ from cachetools import LRUCache
 from msgspec.structs import replace
 
 from quorate.crypto.data_sealing import public_digest, use_of
-from quorate.crypto.digests import blob_digest
+from quorate.crypto.digests import blob_digest, digest
 from quorate.errors import DiskFull, QuotaReached, WorldError
 from quorate.model.job_parts.dataset import (
     SEALED_CHUNK_BYTES,
@@ -42,6 +45,7 @@ log = logging.getLogger("quorate.node")
 
 FETCHED_DAYS = 7  # a set fetched for a job is kept at least this long, unless its space is needed
 SETS_MAX = 1_024
+_LONG_AGO_MS = 1  # an expiry time of 0 would exempt a set from the limit for others' jobs
 _SET, _DIGESTS, _HOLDER, _SENT = "data_set", "data_chunks", "data_holder", "data_sent"
 _KEPT, _KEPT_LIST = "data_kept", "data_kept_list"
 _FIX = "remove a data set with `quorate data remove NAME`, free some disk space, or increase the node's data_bytes_max"
@@ -91,6 +95,7 @@ class DataStore:
         self._clock = clock
         self._fetched_ms = max(FETCHED_DAYS, keep_days) * DAY_MS
         self._changing = asyncio.Lock()
+        self._draft_numbers = itertools.count()
 
     # Queries
 
@@ -169,6 +174,48 @@ class DataStore:
             rows = (Row(_KEPT, name, pack(kept)), Row(_KEPT_LIST, name, encode(chunks)))
             await self._admit(use, 0, rows, terms.organisation, freed_bytes, is_for_others=bool(terms.reader))
             self.kept[name] = kept
+
+    async def keep_new(
+        self,
+        name: bytes,
+        size_bytes: int,
+        terms: KeepTerms,
+        make: Callable[[int], Awaitable[bytes]],
+        list_chunks: Callable[[], ChunkList],
+    ) -> None:
+        """Make the chunks of a result from the last to the first, and keep them as the set that `list_chunks` names.
+
+        The chunks go into a draft, to which all limits apply before the first one is made. `make` must free as much
+        disk space as it returns. Raise DiskFull, QuotaReached, WorldError, or the error of `make`.
+        """
+        draft = DataUse(digest("data set draft", name, next(self._draft_numbers).to_bytes(8)), size_bytes)
+        protected = [draft]
+        await self.drop_kept(name)
+        await self.sweep()  # A killed process may have left a draft with the same digest.
+        self.needs.append(protected.copy)
+        try:
+            async with self._changing:
+                until_ms = _LONG_AGO_MS if terms.reader else 0
+                await self._admit(draft, until_ms, (), terms.organisation, size_bytes, is_for_others=bool(terms.reader))
+            await self.put_each(draft.digest, reversed(range(chunk_count(size_bytes))), make)
+            chunks = list_chunks()
+            use = use_of(chunks)
+            protected.append(use)
+            await self._rename(draft.digest, use.digest)
+            await self.keep(name, chunks, terms)
+        finally:
+            self.needs.remove(protected.copy)
+
+    async def _rename(self, draft: Digest, data: Digest) -> None:
+        """Move the chunks of a draft to the set `data`. Its row is saved first, so that no chunk is ever unlisted."""
+        async with self._changing:
+            if data not in self.sets:
+                await self._store.save([Row(_SET, data, pack(self.sets[draft]))])
+                self.sets[data] = self.sets[draft]
+                self._stored_chunks[data] = set()
+            await asyncio.to_thread(self.chunks.move, draft, data)
+            self._stored_chunks[data] |= self._stored_chunks[draft]
+            await self._remove(draft)
 
     def _require_share(self, use: DataUse, organisation: str, idle: list[Digest]) -> None:
         """Raise QuotaReached above the organisation's share. A single set may use all the space that was offered."""

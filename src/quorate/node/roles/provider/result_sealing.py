@@ -1,8 +1,8 @@
 """Encrypts the large files of a result as a data set in the node's store (docs/adr/jobs.md).
 
-A run writes the files into a private directory. They are encrypted twice: first to compute the digests of the chunks,
-which identify the set, and then to store the chunks. The second pass starts at the end and truncates the files as it
-goes, so the disk never holds the result twice.
+A run writes the files into a private directory. Encryption starts at the end and truncates the files as it goes, so the
+disk never holds the result twice. The key must never encrypt two different contents: it is derived from the digests of
+the files, each chunk is encrypted only once, and a provider that was killed starts again with a new run.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from quorate.crypto.data_sealing import DataCipher, chunk_list, derive_result_key, use_of
+from quorate.crypto.data_sealing import DataCipher, chunk_list, derive_result_key
 from quorate.crypto.digests import blob_digest
 from quorate.crypto.sealing import out_key
 from quorate.errors import DiskFull, QuotaReached, WorldError
@@ -28,7 +28,7 @@ from quorate.execute.engine import Execution
 from quorate.files.private import make_private_folder, world_error
 from quorate.jobs.large_files import allows_large_results
 from quorate.model.job import JobCore
-from quorate.model.job_parts.dataset import CHUNK_BYTES, DataFile, DataSet, chunk_count
+from quorate.model.job_parts.dataset import CHUNK_BYTES, ChunkList, DataFile, DataSet
 from quorate.model.runs.large_files import INLINE_TOTAL_BYTES_MAX, LARGE_RESULTS_FILE, LargeFiles
 from quorate.model.serialization.codec import decode
 from quorate.model.units import Digest
@@ -53,15 +53,12 @@ class _PlainFiles:
         self._paths = [os.path.join(folder, file.path) for file in listed.files]
         self._starts = list(accumulate((file.size_bytes for file in listed.files), initial=0))
         self._cipher = DataCipher(key, self._starts[-1])
+        self.digests: dict[int, Digest] = {}
 
-    def digest_chunk(self, number: int) -> Digest:
-        return blob_digest(self._seal_chunk(number))
-
-    def take_last_chunk(self, number: int, digest: Digest) -> bytes:
-        """Return the sealed chunk, and remove its plaintext from the disk."""
+    def take_last_chunk(self, number: int) -> bytes:
+        """Return the sealed chunk, record its digest, and remove its plaintext from the disk."""
         chunk = self._seal_chunk(number)
-        if blob_digest(chunk) != digest:  # The key must never encrypt two different contents.
-            raise DataUnavailable("the provider's disk has changed a large file of the result")
+        self.digests[number] = blob_digest(chunk)
         for path, offset, _ in self._list_parts(number):
             if offset:
                 os.chmod(path, 0o600)
@@ -135,7 +132,7 @@ class ResultSealer:
         try:
             await self._store_chunks(folder, listed, key, terms)
         except (OSError, WorldError, QuotaReached, DataUnavailable) as error:
-            await self._store.drop_kept(folder.name)
+            await self._store.sweep()  # This removes the chunks that were stored before the failure.
             raise self._to_refusal(error) from None
         # The requester's node cannot decrypt the result, so this size signals that there are large files to fetch.
         size_bytes = max(listed.size_bytes, INLINE_TOTAL_BYTES_MAX + 1)
@@ -143,21 +140,17 @@ class ResultSealer:
 
     async def _store_chunks(self, folder: ResultFolder, listed: LargeFiles, key: bytes, terms: KeepTerms) -> None:
         plain = _PlainFiles(folder.path, listed, key)
-        numbers = range(chunk_count(listed.size_bytes))
-        digests = []
-        for number in numbers:
-            _require_wanted(folder)
-            digests.append(await asyncio.to_thread(plain.digest_chunk, number))
         files = tuple(DataFile(file.path, file.size_bytes) for file in listed.files)
-        chunks = chunk_list(DataSet(key=key, files=files, chunks=tuple(digests)))
-        data = use_of(chunks).digest
-        await self._store.keep(folder.name, chunks, terms, freed_bytes=listed.size_bytes)
 
         async def take_chunk(number: int) -> bytes:
             _require_wanted(folder)
-            return await asyncio.to_thread(plain.take_last_chunk, number, digests[number])
+            return await asyncio.to_thread(plain.take_last_chunk, number)
 
-        await self._store.put_each(data, reversed(numbers), take_chunk)
+        def list_chunks() -> ChunkList:
+            digests = tuple(digest for _, digest in sorted(plain.digests.items()))
+            return chunk_list(DataSet(key=key, files=files, chunks=digests))
+
+        await self._store.keep_new(folder.name, listed.size_bytes, terms, take_chunk, list_chunks)
 
     def _to_refusal(self, error: Exception) -> DataUnavailable:
         """Convert an error into a refusal. It is sent to the requester's node, so it must not name a local file."""
