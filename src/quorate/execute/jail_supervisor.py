@@ -114,7 +114,7 @@ def _unpack_image(order: messages.UnpackImage, handles: list[int]) -> messages.I
             limit=here,
             fix=fix,
         )
-    return unpack(image, Path("/"), order.room_bytes, is_pinned=order.is_pinned, is_revised=order.is_revised)
+    return unpack(image, Path("/"), order.room_bytes, is_pinned=order.is_pinned, version=order.version)
 
 
 if __name__ == "__main__":

@@ -182,7 +182,7 @@ def test_unused_images_make_room_and_used_ones_stay(
 
 
 def revised(task: ContainerTask) -> ContainerTask:
-    return msgspec.structs.replace(task, entry=container_entry("amd64", is_revised=True))
+    return msgspec.structs.replace(task, entry=container_entry("amd64", version=2))
 
 
 def test_only_a_revised_run_has_a_name_a_scratch_folder_and_advice(machine: Machine) -> None:

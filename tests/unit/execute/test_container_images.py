@@ -105,7 +105,7 @@ def test_the_working_folder_is_a_folder_of_the_image(named: str, file: str, fold
 def test_the_pins_are_not_written_through_a_link(name: str, tmp_path: Path) -> None:
     image = read_image(oci(layer(link(name, str(tmp_path / "victim")))))
     (tmp_path / "root").mkdir()
-    assert not unpack(image, tmp_path / "root", 1 << 30, is_pinned=True, is_revised=True).takes_preload
+    assert not unpack(image, tmp_path / "root", 1 << 30, is_pinned=True, version=2).takes_preload
     assert os.listdir(tmp_path) == ["root"]
 
 
@@ -118,7 +118,7 @@ def test_the_pins_are_not_written_through_a_link(name: str, tmp_path: Path) -> N
 )
 def test_the_guest_gets_a_name_unless_the_image_has_one(before: bytes, after: bytes, tmp_path: Path) -> None:
     files = layer(entry("etc/passwd", before), entry("copy", type=tarfile.LNKTYPE, linkname="etc/passwd"))
-    unpack(read_image(oci(files)), tmp_path, 1 << 30, is_revised=True)
+    unpack(read_image(oci(files)), tmp_path, 1 << 30, version=2)
     assert (tmp_path / "etc/passwd").read_bytes() == after
     assert (tmp_path / "copy").read_bytes() == before
 
@@ -134,7 +134,7 @@ def test_the_guest_gets_a_name_unless_the_image_has_one(before: bytes, after: by
     ],
 )
 def test_the_scratch_folder_hides_nothing_of_the_image(given: Entry, scratch: str, tmp_path: Path) -> None:
-    assert unpack(read_image(oci(layer(given))), tmp_path, 1 << 30, is_revised=True).scratch_folder == scratch
+    assert unpack(read_image(oci(layer(given))), tmp_path, 1 << 30, version=2).scratch_folder == scratch
 
 
 def test_a_tree_survives_json() -> None:

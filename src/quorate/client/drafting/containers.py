@@ -29,6 +29,7 @@ from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused, To
 from quorate.execute.containers.archive import FIELD, PIECE_BYTES, SavedImage, entries, read_image, wrap_archive_errors
 from quorate.execute.containers.layers import PRELOAD, WORK, LayerFile, RootTree
 from quorate.execute.containers.task import (
+    IMAGE_PATH,
     INLINE_BYTES_MAX,
     INLINE_ENTRIES_MAX,
     INLINE_UNPACKED_BYTES_MAX,
@@ -44,14 +45,11 @@ from quorate.files.user_cache import cache_folder
 from quorate.files.user_notes import ImportantNote, ProgressNote
 from quorate.model.program import CONTAINER, GIVEN, PINNED_CONTAINER, REPEATABLE, Program
 from quorate.model.runs.large_files import LocalFile
-from quorate.model.runs.workspace import PACKAGES
 from quorate.model.units import Digest
 from quorate.scripts.excluded_files import Sieve
 from quorate.scripts.job_files import CONTAINER_INPUT_LIMIT, LARGE_CONTAINER_INPUT, listed
 from quorate.scripts.request import RunRequest
 
-IMAGE_PATH = PACKAGES + "image"
-"""The name of a large image in its data set. The program does not see it."""
 USUAL_ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/tmp"}
 REGISTRY_NAME = re.compile(r"[a-z0-9][\w./:@-]*")
 SCRIPT_SUFFIXES = ("", ".sh", ".bash")
@@ -143,7 +141,7 @@ def _list_choices(
     kinds = {PINNED_CONTAINER: pins_digest(), CONTAINER: b""} if is_pinned else {CONTAINER: b""}
     choices = []
     for kind, pins in kinds.items():
-        entries = [container_entry(image.settings.processor, is_revised=True, pins=pins)]
+        entries = [container_entry(image.settings.processor, version=2, pins=pins)]
         if not image.is_large:
             entries.append(container_entry(image.settings.processor, in_workdir=in_workdir, pins=pins))
         for entry in entries:

@@ -199,11 +199,12 @@ def trials(image: bytes, processor: str) -> list[ContainerTrial]:
         cases += [(f"{IS_PINNED} && {IS_REVISED}", False, pins_digest())]
     found = []
     for script, in_workdir, pins in cases:
+        version = 2 if IS_REVISED in script else 1
         task = ContainerTask(
             id=b"self-test container",
             module=image,
             digest=blob_digest(image),
-            entry=container_entry(processor, in_workdir=in_workdir, is_revised=IS_REVISED in script, pins=pins),
+            entry=container_entry(processor, in_workdir=in_workdir, version=version, pins=pins),
             args=("-c", script),
             limits=Limits(fuel=10**11, memory_bytes=64 * MIB),
             workspace=msgspec.structs.replace(NO_WORKSPACE, name=SHELL, environment=(f"{START_VARIABLE}=/bin",)),

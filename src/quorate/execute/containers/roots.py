@@ -58,7 +58,7 @@ class ImageRoots:
         name = _name_entry(task)
         with contextlib.ExitStack() as held:
             if not await in_thread(partial(self._cache.hold, name, held)):
-                async with self._unpacking_large if task.workspace.data else contextlib.nullcontext():
+                async with self._unpacking_large if task.image_set else contextlib.nullcontext():
                     await self._make(name, held, task)
             entry = self._cache.folder / name
             with self._cache.guard(name):
@@ -69,7 +69,7 @@ class ImageRoots:
             (draft / ROOT).mkdir()
             if os.geteuid() == 0:
                 os.chown(draft / ROOT, NOBODY, NOBODY)
-            unpacked = await (self._unpack_large if task.workspace.data else self._unpack_inline)(draft, task)
+            unpacked = await (self._unpack_large if task.image_set else self._unpack_inline)(draft, task)
             (draft / FACTS).write_bytes(msgspec.json.encode(unpacked))
             return CacheRecord(unpacked.disk_bytes)
 
@@ -83,14 +83,14 @@ class ImageRoots:
         with contextlib.suppress(DiskFull):  # the real size is not known yet, and may still fit
             await self._cache.reserve(draft, CacheRecord(INLINE_UNPACKED_BYTES_MAX), "the image")
         room_bytes = min(INLINE_UNPACKED_BYTES_MAX, max(0, shutil.disk_usage(draft).free - SPARE_BYTES))
-        order = UnpackImage(task.module, room_bytes, task.is_pinned, task.is_revised)
+        order = UnpackImage(task.module, room_bytes, task.is_pinned, task.version)
         async with asyncio.timeout(UNPACKING_S):
             return await self._supervisors.ask(draft / ROOT, order, ImageUnpacked)
 
     async def _unpack_large(self, draft: Path, task: ContainerTask) -> ImageUnpacked:
         with wrap_archive_errors():
             image = msgspec.json.decode(task.module, type=LargeImage)
-        size_bytes = task.workspace.data[0].size_bytes
+        size_bytes = task.workspace.data[-1].size_bytes
         require_unpacked_bytes(max(size_bytes, image.disk_bytes))
         self.note(ProgressNote(f"unpacking the image ({file_size(image.disk_bytes)}), once"))
         await self._cache.reserve(draft, CacheRecord(max(size_bytes, image.disk_bytes)), "the image")
@@ -101,7 +101,8 @@ class ImageRoots:
                 raise InvalidField(message, field=FIELD, fix="wait until nothing writes to it, then try again")
             # the archive now takes space too
             await self._cache.reserve(draft, CacheRecord(image.disk_bytes), "the image")
-            order = UnpackImage(b"", image.disk_bytes, is_revised=True, handles=JailHandles(inputs=archive.fileno()))
+            handles = JailHandles(inputs=archive.fileno())
+            order = UnpackImage(b"", image.disk_bytes, version=max(2, task.version), handles=handles)
             async with asyncio.timeout(UNPACKING_S + (size_bytes + image.disk_bytes) / UNPACKED_BYTES_PER_MS / 1000):
                 return await self._supervisors.ask(draft / ROOT, order, ImageUnpacked)
 
@@ -109,13 +110,13 @@ class ImageRoots:
 def _name_entry(task: ContainerTask) -> str:
     """Return the cache key of a task's image. Anyone can copy the program that describes another user's large image, so
     the name also covers the data set's key and chunks, which the provider has fetched and checked for this job."""
-    sets = msgspec.msgpack.encode([(data.key, data.chunks) for data in task.workspace.data])
-    form = "revised" if task.is_revised else "pinned" if task.is_pinned else "plain"
+    sets = msgspec.msgpack.encode([(data.key, data.chunks) for data in filter(None, [task.image_set])])
+    form = {1: "pinned" if task.is_pinned else "plain", 2: "revised", 3: "v3"}[task.version]
     return f"{form}-{digest('image root', task.digest, sets).hex()}"
 
 
 async def _copy_data_set(task: ContainerTask, target: IO[bytes]) -> None:
     assert task.blocks is not None
-    while target.tell() < task.workspace.data[0].size_bytes:
-        blocks = await task.blocks(0, block_count(target.tell()))
+    while target.tell() < task.workspace.data[-1].size_bytes:
+        blocks = await task.blocks(len(task.workspace.data) - 1, block_count(target.tell()))
         await in_thread(partial(target.write, blocks))

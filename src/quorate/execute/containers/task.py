@@ -1,7 +1,9 @@
 """The task that runs a container, and its entry: a string of flags that selects the run's behaviour.
 
-A *revised* entry (flag `v2`) gives the run a user name and a scratch /var/tmp, and allows a large image. Members of a
-vote must behave alike, so other entries run as in release 0.5.0, and revised jobs need providers that offer them.
+An entry has a version. Version 1 has no flag, and runs as in release 0.5.0. Version 2 (flag `v2`) gives the run a user
+name and a scratch /var/tmp, and allows a large image. Version 3 (flag `v3`) adds a writable root, large inputs, data
+sets and large results. An entry of version 2 or later is called *revised*. Members of a vote must behave alike, so a
+released version never changes, and a job needs providers that offer its entry.
 """
 
 from __future__ import annotations
@@ -9,11 +11,14 @@ from __future__ import annotations
 import msgspec
 
 from quorate.execute.engine import Task
-from quorate.model.job_parts.dataset import DataBytes
+from quorate.model.job_parts.dataset import DataBytes, DataSet
+from quorate.model.runs.workspace import PACKAGES
 from quorate.model.units import MIB, Hash
 
 IN_WORKDIR = "workdir"  # the flag for a run in the image's WORKDIR
-REVISED = "v2"
+VERSION_FLAGS = {1: "", 2: "v2", 3: "v3"}
+IMAGE_PATH = PACKAGES + "image"
+"""The name of a large image in its data set. The program does not see it."""
 START_VARIABLE = "PWD"
 """A revised run starts in the image's WORKDIR if this variable names it. One more flag would not fit in an offer."""
 PINNED_PROCESSOR = "amd64"  # the processor on which the determinism shim is offered
@@ -28,7 +33,7 @@ UNPACKED_BYTES_PER_MS = 1_000
 
 
 class LargeImage(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The program, as JSON, of a job whose image is sent as its only data set. `digest` is the BLAKE3 of the saved
+    """The program, as JSON, of a job whose image is sent as its last data set. `digest` is the BLAKE3 of the saved
     image, so that the signed job and its receipt still identify the image."""
 
     digest: Hash
@@ -41,12 +46,29 @@ class ContainerTask(Task, frozen=True, kw_only=True):
     is_pinned: bool = False  # whether the determinism shim makes the run repeatable
 
     @property
+    def version(self) -> int:
+        return entry_version(self.entry)
+
+    @property
     def is_revised(self) -> bool:
-        return REVISED in self.entry.split()
+        return self.version >= 2
+
+    @property
+    def image_set(self) -> DataSet | None:
+        """The data set with a large image, which is the job's last one. Before version 3, a job has no other."""
+        if not self.workspace.data:
+            return None
+        last = self.workspace.data[-1]
+        return last if self.version < 3 or [file.path for file in last.files] == [IMAGE_PATH] else None
 
 
-def container_entry(processor: str, *, in_workdir: bool = False, is_revised: bool = False, pins: bytes = b"") -> str:
+def entry_version(entry: str) -> int:
+    """Return the version of a container's entry: 1, 2 or 3."""
+    return max((version for version, flag in VERSION_FLAGS.items() if flag in entry.split()), default=1)
+
+
+def container_entry(processor: str, *, in_workdir: bool = False, version: int = 1, pins: bytes = b"") -> str:
     """Build an entry string. `pins` is the digest of the determinism shim, if the run uses it. Providers offer each
     entry that they support, so an older provider never gets a job that it would misinterpret."""
-    words = (processor, IN_WORKDIR if in_workdir else "", REVISED if is_revised else "", pins.hex()[:16])
+    words = (processor, IN_WORKDIR if in_workdir else "", VERSION_FLAGS[version], pins.hex()[:16])
     return " ".join(filter(None, words))

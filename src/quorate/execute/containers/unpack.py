@@ -20,12 +20,14 @@ _HAS_ACCOUNT = re.compile(rb"(?m)^[^:#\n]+:[^:\n]*:%d:" % GUEST_ID)
 
 
 def unpack(
-    image: SavedImage, folder: Path, room_bytes: int, *, is_pinned: bool = False, is_revised: bool = False
+    image: SavedImage, folder: Path, room_bytes: int, *, is_pinned: bool = False, version: int = 1
 ) -> ImageUnpacked:
     """Write an image's root file system. Write nothing if the image is refused or needs more than `room_bytes`.
 
-    `is_pinned` prepares it for the determinism shim. `is_revised` (flag `v2`) does too, and adds a user and /var/tmp.
+    `is_pinned` prepares it for the determinism shim. `version` is that of the job's entry. From version 2 on, every
+    root is prepared for the shim, and has a user and /var/tmp.
     """
+    is_revised = version >= 2
     tree = RootTree(image)
     size = tree.disk_bytes
     takes_preload = tree.takes_preload()

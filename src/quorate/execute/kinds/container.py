@@ -10,10 +10,10 @@ import msgspec
 from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.execute.containers.task import (
     NEEDS_NEWER_PROVIDERS,
-    REVISED,
     UNPACKED_BYTES_PER_MS,
     ContainerTask,
     LargeImage,
+    entry_version,
 )
 from quorate.execute.engine import COMMAND, Task
 from quorate.execute.kind import Guest, ProgramKind
@@ -75,7 +75,7 @@ class ContainerKind(ProgramKind):
                 raise ContradictoryOptions(f"a container {reason}", field=field, fix=fix)
 
     def is_revised(self, program: Program) -> bool:
-        return REVISED in program.entry.split()
+        return entry_version(program.entry) >= 2
 
     def require_data_use(self, program: Program, *, private: bool) -> None:
         """Allow the data set of a large image. An image is no secret, so a public job may publish its key."""

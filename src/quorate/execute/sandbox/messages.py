@@ -17,7 +17,7 @@ class UnpackImage(Frame, frozen=True):
     archive: bytes
     room_bytes: int
     is_pinned: bool = False  # prepare the image for the determinism shim
-    is_revised: bool = False  # the flag `v2`: also add a user account and /var/tmp
+    version: int = 1  # the version of the job's entry, which decides what is added to the image's files
     handles: JailHandles = NO_HANDLES
 
 
