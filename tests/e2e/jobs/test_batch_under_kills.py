@@ -90,6 +90,21 @@ def kill_at_work(network: Network, name: str, is_at_work: Callable[[], bool]) ->
     network.kill(name)
 
 
+def kill_feeder_at_work(batch: Batch) -> None:
+    """Kill the feeder while it has jobs in flight. On a slow machine, all of its jobs may have just ended together."""
+
+    def has_jobs() -> bool:
+        return any(run.key for run in batch.list_runs(("waiting", "running")))
+
+    for _ in range(5):
+        until(has_jobs, PATIENCE_S, 0.1)
+        kill_feeder(batch)
+        if has_jobs():
+            return
+        quorate(batch.home, "status", batch.id)
+    pytest.fail("no kill has hit jobs in flight")
+
+
 def has_open_escrow(network: Network) -> bool:
     book = network.book()
     return len(book.opened) > len(book.settlements)
@@ -113,8 +128,7 @@ def test_a_batch_equals_a_plain_loop_although_its_terminal_feeder_node_and_provi
     try:
         await_more_results(batch)
         assert len(list_feeders(batch)) == 2
-        kill_feeder(batch)
-        assert any(run.key for run in batch.list_runs(("waiting", "running"))), "the kill has hit jobs in flight"
+        kill_feeder_at_work(batch)
         assert "resumed" in quorate(network.home, "status", batch.id).stderr
 
         await_more_results(batch)

@@ -30,6 +30,8 @@ from quorate.client.batches.starting import claim_batch, start_batch
 from quorate.client.batches.terms import REDRAWS_MAX
 from quorate.client.drafting.defaults import QUORUM
 from quorate.client.each.file_drafts import digest_settings, find_files
+from quorate.client.each.file_results import open_results
+from quorate.client.results.array_elements import Element
 
 ORDER = BatchOrder(
     name="fit",
@@ -194,3 +196,18 @@ def test_other_settings_draft_no_run(batch, monkeypatch, runtime, name, value):
     monkeypatch.setenv(name, value)
     with pytest.raises(errors.UnreadableFile, match="has changed since the batch began"):
         batch_feeder._redraft(batch, order).draft([0])
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("runtimes")
+def test_a_result_from_another_time_zone_is_not_taken_as_done(batch, monkeypatch):
+    def list_missing(zone):
+        monkeypatch.setenv("TZ", zone)
+        with open_results(batch_feeder._redraft(batch, order), None) as results:
+            missing = results.list_missing(is_forced=False)
+            results.save(0, Element(0, "success", 0, b"01:00"), None, "", 0)
+        return missing
+
+    Path("now.py").write_text("import datetime\nprint(datetime.datetime.fromtimestamp(0))\n")
+    order = store(batch, "now.py", runtime="python-small")
+    assert [0 in list_missing(zone) for zone in ("Europe/Oslo", "Europe/Oslo", "Asia/Tokyo")] == [True, False, True]

@@ -43,7 +43,9 @@ class FakeClient:
     genesis = SimpleNamespace(caps=SimpleNamespace(limits=NEW_NETWORK_LIMITS))
 
     def __init__(self, lost: Sequence[int] = ()) -> None:
-        self.pool = [SimpleNamespace(operator=name, state="ready", slots=1, protocol=0) for name in "abcdefghi"]
+        self.pool = [
+            SimpleNamespace(node=name, operator=name, state="ready", slots=1, protocol=0) for name in "abcdefghi"
+        ]
         self.jobs: dict[str, str] = {}
         """The id of each job, by its idempotency key."""
         self._lost = lost
@@ -55,7 +57,7 @@ class FakeClient:
     def fit(self, draft: Draft) -> Fitted:
         prices = {"most_micro": PRICE_MICRO, "attempts_micro": 0, "bond_fees_micro": 0}
         risk = SimpleNamespace(thin_operators=6)
-        return Fitted(draft, SimpleNamespace(error="", offers=self.pool, replicas=4, risk=risk, **prices))
+        return Fitted(draft, SimpleNamespace(error="", offers=self.pool, removed=(), replicas=4, risk=risk, **prices))
 
     def submit(self, draft: Draft, key: str) -> str:
         self.jobs[key] = f"{len(self.jobs):064x}"

@@ -8,13 +8,22 @@ import pytest
 
 from quorate import errors
 from quorate.client.functions.pacer import Pacer
+from quorate.market.matching import Removal
 from quorate.model.responses.views import DISAGREE
 from quorate.model.units import DAY_MS, HOUR_MS
 
 
 def pool(*slots, away=0):
     states = ["away"] * away + ["ready"] * len(slots)
-    return [SimpleNamespace(operator=f"o{at}", slots=count, state=states[at]) for at, count in enumerate(slots)]
+    return [
+        SimpleNamespace(node=f"{at:02x}" * 32, operator=f"o{at}", slots=count, state=states[at])
+        for at, count in enumerate(slots)
+    ]
+
+
+def quote(numbers, rule="experience"):
+    removed = [Removal(bytes([number] * 32), rule, "is left out").line for number in range(12) if number not in numbers]
+    return SimpleNamespace(offers=[SimpleNamespace(operator=f"o{number}") for number in numbers], removed=removed)
 
 
 def pacer(run_ms=HOUR_MS):
@@ -48,9 +57,6 @@ def test_nothing_starts_while_the_pool_is_too_thin_for_the_quoted_odds():
 
 
 def test_an_operator_that_is_excluded_does_not_make_up_for_an_absent_one():
-    def quote(numbers):
-        return SimpleNamespace(offers=[SimpleNamespace(operator=f"o{number}") for number in numbers])
-
     rules = Pacer([f"o{number}" for number in range(12)], 8, 4, HOUR_MS)
     assert rules.count_room(pool(*[4] * 12, away=4), [])
     rules.observe_quote(quote(range(4, 12)))
@@ -58,6 +64,14 @@ def test_an_operator_that_is_excluded_does_not_make_up_for_an_absent_one():
         rules.observe_quote(quote(range(5, 12)))
     rules.count_room(pool(*[4] * 12), [])
     rules.observe_quote(quote(range(7, 12)))  # nobody is absent, so waiting would not help
+
+
+@pytest.mark.parametrize(("rule", "error"), [("price", errors.UnaffordableJob), ("bond", errors.CohortTooLarge)])
+def test_operators_that_are_left_out_for_another_reason_count_as_absent(rule, error):
+    rules = Pacer([f"o{number}" for number in range(12)], 8, 4, HOUR_MS)
+    assert rules.count_room(pool(*[4] * 12), [])
+    with pytest.raises(error, match="only 4 operators can be drawn, and the quoted odds need 8"):
+        rules.observe_quote(quote(range(4), rule))
 
 
 @pytest.mark.parametrize(

@@ -109,6 +109,7 @@ def test_a_list_resumes_its_batches_and_reports_a_damaged_one(batch: Batch, feed
     (batch.folder / DATABASE).write_bytes(b"torn" * 100)
     (care,) = batches.read_list(request_for()).cares
     assert "cannot be used" in care.sentence
+    assert batches.find_owners([batch], [name_job(1)]) == {}
 
 
 async def test_the_list_of_jobs_examines_few_and_can_skip_a_long_batch(batch: Batch) -> None:

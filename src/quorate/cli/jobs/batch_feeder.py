@@ -43,7 +43,7 @@ def _redraft(batch: Batch, order: BatchOrder) -> FileDrafts:
         raise errors.UnreadableFile(f"{error.filename}: {error.strerror}", field="each", fix=SUBMIT_AGAIN) from None
     files = describe_files([run.file for run in runs])
     options = msgspec.convert(order.options, JobOptions, dec_hook=lambda _, value: Path(value))
-    # The user has agreed to the files that are sent, and the digests below show that they are still the same.
+    # The user has agreed to the files that are sent, and the stored digests show that they are still the same.
     drafts = draft_each(files, order.words, options, Path(order.results), here=False, has_consent=True)
     drafts.expect([run.digest for run in runs], order.settings)
     return drafts

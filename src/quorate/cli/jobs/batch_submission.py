@@ -40,7 +40,7 @@ from quorate.client.batches.terms import (
 )
 from quorate.client.blocking import connect
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, Fitted
-from quorate.client.each.file_drafts import FileDrafts, digest_settings, find_files
+from quorate.client.each.file_drafts import FileDrafts, find_files
 from quorate.client.each.file_results import open_results
 from quorate.crypto.digests import digest
 from quorate.market.amount_formatting import in_credits
@@ -64,7 +64,7 @@ def submit_batch(words: Sequence[str], options: JobOptions, wanted: BatchOptions
         if lock is None:
             return _report_running(batch, drafts, options, wanted, output)
         _require_own_directory(batch, results)
-        is_same = not batch.exists() or batch.read_order().settings == digest_settings(drafts.template)
+        is_same = not batch.exists() or batch.read_order().settings == drafts.settings
         if not (is_same or wanted.force):
             message = f"batch {batch.id} was started with another time zone or other environment variables"
             fix = "restore them to continue it, or pass --force to run all files again"
@@ -87,7 +87,7 @@ def submit_batch(words: Sequence[str], options: JobOptions, wanted: BatchOptions
             most_micro=options.budget or 0,
             run_most_micro=compute_most_micro(fitted.quote),
             digest=name.hex(),
-            settings=digest_settings(drafts.template),
+            settings=drafts.settings,
         )
         if not output.json:
             _announce(fitted)
@@ -163,7 +163,7 @@ def _report_running(
     typed = msgspec.json.decode(msgspec.json.encode(list_typed(options)))
     has_same_files = [run.digest for run in batch.list_runs()] == drafts.names
     order = batch.read_order()
-    has_same_options = typed == order.options and digest_settings(drafts.template) == order.settings
+    has_same_options = typed == order.options and drafts.settings == order.settings
     if wanted.force or not (has_same_options and has_same_files):
         message = f"batch {batch.id} is already running this program, with other files or options"
         fix = f"wait until it ends, or run quorate cancel {batch.id}; then submit it again"

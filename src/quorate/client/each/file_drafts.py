@@ -144,6 +144,7 @@ class FileDrafts:
         self.identity = digest("draft", plain.fingerprint, *contents)
         for file in files:
             self._require_room(file)
+        self.settings = digest_settings(template)
         self._submitted_settings: str | None = None
 
     @cached_property
@@ -158,7 +159,7 @@ class FileDrafts:
         self._submitted_settings = settings
 
     def _require_as_submitted(self, places: Sequence[int]) -> None:
-        if self._submitted_settings and self._submitted_settings != digest_settings(self.template):
+        if self._submitted_settings and self._submitted_settings != self.settings:
             message = "the time zone or the environment has changed since the batch began"
             raise UnreadableFile(message, field="each", fix="undo the change, and submit the batch again")
         for place in places:

@@ -29,13 +29,15 @@ KEPT_S = 365 * 24 * 3600
 class SavedRun(msgspec.Struct, frozen=True):
     """A run's saved results. `files` maps each path in the directory `part` to its size and modification time.
 
-    `name` is the run's digest, or empty if the run has to be repeated.
+    `name` is the run's digest, or empty if the run has to be repeated. `settings` is the digest of its time zone and
+    environment, which releases before 0.7.0 did not record.
     """
 
     part: str
     name: str = ""
     files: dict[str, tuple[int, int]] = {}
     paid_micro: int = 0
+    settings: str = ""
 
 
 class Ending(NamedTuple):
@@ -67,7 +69,8 @@ class FileResults:
             run = self._journal.earlier.get(file.folder, SavedRun(file.folder))
             if is_forced:
                 self._journal.add(msgspec.structs.replace(run, name=""))
-            if is_forced or run.name != self._drafts.names[place] or len(self._list_intact(run)) < len(run.files):
+            is_same = run.name == self._drafts.names[place] and run.settings in ("", self._drafts.settings)
+            if is_forced or not is_same or len(self._list_intact(run)) < len(run.files):
                 missing.append(place)
             else:
                 self.earlier_micro += run.paid_micro
@@ -101,7 +104,8 @@ class FileResults:
         stamps = {os.path.relpath(path, self._locate(folder)): _stamp(path) for path in written}
         # If a result could not be saved at its own path, the next command must repeat the run.
         is_done = error is None and not any(file.how in ("withheld", "beside") for file in saved)
-        self._journal.add(SavedRun(folder, self._drafts.names[place] if is_done else "", stamps, paid_micro))
+        name = self._drafts.names[place] if is_done else ""
+        self._journal.add(SavedRun(folder, name, stamps, paid_micro, self._drafts.settings))
         self.saved += saved
         self.endings[place] = Ending(replace(element, written=b"", files={}, record=b""), error, job)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from statistics import median_low
 
@@ -21,6 +22,9 @@ POLL_S_MIN = 0.25
 POLL_S_MAX = 5.0
 LOST_MEMBERS = tuple(kind.__name__ for kind in (errors.TransferTimeout, errors.VerifyTimeout, errors.JobRejected))
 """The errors of a job whose providers went away, refused it or never got to it."""
+DISTRUST_RULES = ("experience", "reputation")
+"""The rules of `market.matching` that exclude a provider for its earlier votes."""
+REMOVAL_LINE = re.compile(r"rule (?P<rule>\w+) removed (?P<node>[0-9a-f]+):")
 
 
 class Pacer:
@@ -36,7 +40,7 @@ class Pacer:
         """Why the batch is waiting for operators, or empty."""
         self._operators = set(operators)
         self._eligible = set(operators)
-        self._online: set[str] = set()
+        self._ready: list[ProviderView] = []
         self._operators_min = operators_min
         self._replicas = replicas
         # A job may wait for a day. Half of it is left as a margin for slow providers.
@@ -45,28 +49,38 @@ class Pacer:
 
     def observe_quote(self, quote: Quote) -> None:
         """Note who can be drawn for the next job. Operators may have joined, and the node may have excluded some for
-        lying. Raise CohortTooLarge if a third of the others is absent, because the job would have fewer rounds."""
+        lying. If a third of the others cannot be drawn, the quoted odds would not hold. Then raise UnaffordableJob if
+        the job's budget is the cause, and else CohortTooLarge."""
         self._eligible = {offer.operator for offer in quote.offers}
         self._operators |= self._eligible
-        others = self._operators - (self._online - self._eligible)
+        others = self._operators - self._find_removed(quote, DISTRUST_RULES)
         needed = min(self._operators_min, -(-2 * len(others) // 3))
-        if len(self._eligible) < needed:
-            message = f"only {len(self._eligible)} operators can be drawn, and the quoted odds need {needed}"
-            raise errors.CohortTooLarge(message, field="replicas", fix="wait until more providers are online")
+        if len(self._eligible) >= needed:
+            return
+        message = f"only {len(self._eligible)} operators can be drawn, and the quoted odds need {needed}"
+        if len(self._eligible | self._find_removed(quote, ("price",))) >= needed:
+            fix = "submit the batch again with a higher --budget, which pays for the others"
+            raise errors.UnaffordableJob(message, field="budget", fix=fix)
+        raise errors.CohortTooLarge(message, field="replicas", fix="wait until more providers are online")
+
+    def _find_removed(self, quote: Quote, rules: Sequence[str]) -> set[str]:
+        """Return the operators that are online, but that these rules of `market.matching` keep out of the draw."""
+        found = (REMOVAL_LINE.match(line) for line in quote.removed)
+        nodes = tuple(match["node"] for match in found if match and match["rule"] in rules)
+        return {one.operator for one in self._ready if one.node.startswith(nodes)} - self._eligible
 
     def count_room(self, providers: Sequence[ProviderView], unfinished: Sequence[JobView]) -> int:
         """Return how many more jobs to start now, beside the `unfinished` ones."""
         self._adjust_poll_time(unfinished)
-        ready = [one for one in providers if one.state == "ready" and one.operator in self._operators]
-        self._online = {one.operator for one in ready}
-        online = len(self._online)
+        self._ready = [one for one in providers if one.state == "ready" and one.operator in self._operators]
+        online = len({one.operator for one in self._ready})
         self.shortage = ""
         # This spares a waiting batch a draft and a quote at each poll. It cannot replace the check in `observe_quote`,
         # because a provider may leave after this list was made, and the list does not show who is excluded.
         if online < self._operators_min:
             self.shortage = f"only {online} operators are online, and the quoted odds need {self._operators_min}"
             return 0
-        slots = [one.slots for one in ready if one.operator in self._eligible]
+        slots = [one.slots for one in self._ready if one.operator in self._eligible]
         cap = SLOTS_CAP_FACTOR * median_low(slots or [0])
         places = int(self._places_per_slot * sum(min(count, cap) for count in slots))
         # A member that has finished or is away takes no slot of the providers that were counted.

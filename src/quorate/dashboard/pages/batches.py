@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import shlex
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, NamedTuple, get_args
@@ -85,7 +86,8 @@ def find_owners(stored: Sequence[Batch], jobs: Collection[str]) -> dict[str, Bat
     owners: dict[str, Batch] = {}
     for batch in stored:
         if unknown := [job for job in jobs if job not in owners]:
-            owners |= dict.fromkeys(batch.select_jobs(unknown), batch)
+            with contextlib.suppress(WorldError):  # the jobs of a damaged batch are listed on their own
+                owners |= dict.fromkeys(batch.select_jobs(unknown), batch)
     return owners
 
 
@@ -121,6 +123,8 @@ def _describe(progress: BatchProgress) -> Headline:
     if progress.failed:
         done += f", {progress.failed:,} failed"
     again = "Submit it again in the same way to run only what is missing."
+    if progress.function:
+        again = "Call retry() on its handle to run the failed and missing calls."
     if progress.state == "stopped":
         return Headline("bad", f"Stopped: {done}", sentence(str(progress.error.rebuild())) if progress.error else again)
     if progress.state == "cancelled":
@@ -163,7 +167,7 @@ def _read_page(request: PageRequest) -> Page:
     facts = {
         "batch": progress,
         "command": command,
-        "options": _format_options(order.options),
+        "options": _format_options({**order.options, "out": order.out} if order.out else order.options),
         "order": order,
         "failures": batch.list_runs(["failed"], FAILURES_SHOWN) if progress.failed else [],
         "runs": runs,
