@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 
+CONTAINERS_FOLDER = "containers"  # in the directory of a provider's process; it has the unpacked images
 API_SOCKET = "node/door.sock"
 """The API socket of the user's node, relative to QUORATE_HOME."""
 FIRST_JOBS = "node/release-0.1.0"

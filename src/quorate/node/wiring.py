@@ -34,6 +34,7 @@ from quorate.crypto.tls_certificates import Authority, TlsKey, certificates_in
 from quorate.crypto.wrapping import SealKey
 from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused, UnreadableFile, WorldError
 from quorate.execute.containers.engine import Containers
+from quorate.execute.containers.roots import delete_roots
 from quorate.execute.core_limit import CoreLimit, WithCoreLimit
 from quorate.execute.engine import FULL, Engine
 from quorate.execute.functions.worker import FunctionWorker
@@ -66,7 +67,7 @@ from quorate.home.config import (
     load_genesis,
     require_enclave_server,
 )
-from quorate.home.paths import is_local
+from quorate.home.paths import CONTAINERS_FOLDER, is_local
 from quorate.home.trust_store import TrustStore
 from quorate.model.network import LIMITS_MAX, Genesis
 from quorate.model.nodes.addresses import parse_endpoint
@@ -225,6 +226,8 @@ def _provider_resources(config: NodeConfig, node: Node) -> ProviderResources:
         memory_bytes_max=max(min(share, LIMITS_MAX.memory_bytes), FULL.memory_bytes),
         governor=governor,
     )
+    if config.ray or not config.containers:  # no job would use the images of earlier runs, or ever evict them
+        delete_roots(config.folder / CONTAINERS_FOLDER)
     if config.ray:
         return _resources_on_ray(config, node, seal_key, settings._replace(memory_bytes_max=share))
     runtimes = RuntimeStore()
@@ -234,7 +237,7 @@ def _provider_resources(config: NodeConfig, node: Node) -> ProviderResources:
         pool = WithCoreLimit(pool, config.slots, cores)
     enclave = _enclave(config, node, settings, runtimes) if config.sim_enclave or config.hardware_enclave else None
     cpu_per_mille = governor.per_mille if governor else WHOLE_CORE
-    containers = Containers(config.folder / "containers", config.slots, cpu_per_mille)
+    containers = Containers(config.folder / CONTAINERS_FOLDER, config.slots, cpu_per_mille)
     native = OfferedScripts(NativeStore(), config.slots, cpu_per_mille, is_local=is_local(config.home))
     containers.cores = cores
     native.cores = cores

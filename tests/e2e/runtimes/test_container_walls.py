@@ -215,6 +215,10 @@ def test_naming_a_large_image_does_not_give_the_root_of_another_job(machine: Mac
     assert machine.runner.run(machine.containers.run(large_task(machine, machine.image, b"a"))).output == b"ran\n"
     with pytest.raises(InvalidField, match="not the one that the job names"):
         machine.runner.run(machine.containers.run(large_task(machine, busybox_image(), b"b")))
+    named = large_task(machine, machine.image, b"a")
+    without_data = msgspec.structs.replace(named, workspace=msgspec.structs.replace(named.workspace, data=()))
+    with pytest.raises(InvalidField, match="not a saved image"):
+        machine.runner.run(machine.containers.run(without_data))
 
 
 def test_a_large_image_gets_no_more_room_than_it_states(machine: Machine) -> None:
@@ -227,7 +231,7 @@ def test_a_large_image_gets_no_more_room_than_it_states(machine: Machine) -> Non
 def test_a_provider_without_room_refuses_a_large_image(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv(LIMIT_VARIABLE, "1")
     with pytest.raises(QuotaReached, match="disk full"):
-        machine.runner.run(machine.containers.run(large_task(machine, machine.image, b"d")))
+        machine.runner.run(machine.containers.run(large_task(machine, machine.image, b"d", disk_bytes=17 * MIB)))
 
 
 def test_the_self_test_notices_walls_that_do_not_stand(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:

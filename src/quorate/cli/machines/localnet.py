@@ -21,13 +21,15 @@ from quorate.cli.purge import confirm_home_purge
 from quorate.cli.terminal import foreground, render
 from quorate.errors import InvalidField, NoNetwork
 from quorate.execute.sandbox.host_requirements import REQUIRED_PROGRAM
+from quorate.files.file_formatting import some
 from quorate.home.config import home_folder, home_of_any_format, load_config, load_genesis
-from quorate.home.paths import API_SOCKET
+from quorate.home.paths import API_SOCKET, CONTAINERS_FOLDER
 from quorate.home.processes import warm_processes
 from quorate.model.demands import operators_named
 from quorate.model.network import DRAW_BLOCKS_MAX, FEE_PER_MILLE_MAX, SCORE_AT_START, Genesis
 from quorate.model.nodes.device_profiles import profile_named
 from quorate.model.offer import DeviceClass
+from quorate.model.units import MIB
 
 if TYPE_CHECKING:
     from quorate.node.deployment.configs import Switches
@@ -47,6 +49,7 @@ app = App(
 )
 
 PROVIDERS_MAX = 64
+NOTED_IMAGE_BYTES_MIN = 100 * MIB
 
 
 @Parameter(name="*")
@@ -363,7 +366,18 @@ def stop_deployment(home: Path, farewell: str, losses: list[str], *, purge: bool
     render.say(f"stopped {', '.join(stopped)}" if stopped else "nothing is running")
     if was_made:
         render.note(farewell)
+    if folders := sorted(home.glob(f"*/{CONTAINERS_FOLDER}")):
+        _note_kept_images(folders)
     return 0
+
+
+def _note_kept_images(folders: Sequence[Path]) -> None:
+    """Name the space that unpacked images take, because a stopped provider never evicts them."""
+    from quorate.execute.containers.roots import measure_roots  # slow import
+
+    if (size_bytes := sum(map(measure_roots, folders))) >= NOTED_IMAGE_BYTES_MIN:
+        places = some([str(folder) for folder in folders], 2)
+        render.note(f"unpacked images ({render.size(size_bytes)}) are kept for the next start; you may delete {places}")
 
 
 def _format_warm_process(process: dict[str, int]) -> str:

@@ -17,6 +17,7 @@ from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.home.config import home_folder
+from quorate.home.paths import CONTAINERS_FOLDER
 
 POLL_S = 0.5
 
@@ -94,13 +95,17 @@ def _show_node(output: OutputOptions) -> int:
 def leave(*, output: OutputOptions = PLAIN) -> int:
     """Leave the network: withdraw the offers and the stake, and stop.
 
-    A node that has money stays a member, so that you can still send it. Without money, its membership ends permanently.
+    Unpacked container images are deleted. A node that has money stays a member, so that you can still send it. Without
+    money, its membership ends permanently.
     """
+    from quorate.execute.containers.roots import delete_roots
     from quorate.node.deployment import control
 
     foreground.on_interruption("interrupted; run quorate node leave again")
     view = foreground.ask(leave_endpoint, None)
     control.down(home_folder())
+    for folder in home_folder().glob(f"*/{CONTAINERS_FOLDER}"):
+        delete_roots(folder)
     if output.json:
         render.say_json(view)
     elif not view.member:

@@ -53,9 +53,11 @@ IS_PINNED = f"[ $(date +%s) = {STARTED_S} ] && read -r flags < /proc/self/person
 
 
 class Containers(SandboxEngine):
-    """Runs a provider's container jobs. Unpacked images are deleted when the engine starts and when it closes."""
+    """Runs a provider's container jobs. Unpacked images stay for later jobs, and for the next start."""
 
     field = FIELD
+    is_provider = True
+    """False for a command of the local user, which shares its unpacked images with other commands."""
 
     def __init__(self, folder: Path, slots: int, cpu_per_mille: int = WHOLE_CORE) -> None:
         super().__init__(slots, cpu_per_mille)
@@ -67,19 +69,18 @@ class Containers(SandboxEngine):
         return isinstance(task, ContainerTask)
 
     async def start(self) -> None:
-        await self._clear_roots()
         try:
             await self._self_test()
         except (QuorateError, OSError) as error:
             self.lack = str(error) or type(error).__name__
         self.supervisors.close()
+        if self.is_provider:
+            self._roots.start_tidying()
 
     async def close(self) -> None:
         await super().close()
-        await self._clear_roots()
-
-    async def _clear_roots(self) -> None:
-        await self._roots.clear()
+        await self._roots.close()
+        self.supervisors.close()  # the unpacking that went on may have started their server again
 
     async def _self_test(self) -> None:
         processor = PROCESSORS.get(machine_name(), "")
@@ -89,6 +90,8 @@ class Containers(SandboxEngine):
         find_backend(None)  # fail before building the image if no jail backend is suitable
         image = await asyncio.to_thread(probe_image)
         probe = ContainerTask(id=b"probe", module=image, digest=blob_digest(image))
+        if self.is_provider:  # the offer must show that this machine can unpack an image now
+            await self._roots.forget(probe)
         async with self._roots.root_of(probe) as (root, _):
             self.lack = await probe_isolation(self.supervisors, root, is_image=True)
         if self.lack:
@@ -120,6 +123,7 @@ class OwnContainers(Containers):
     """Runs the local user's containers. Unpacked images stay cached for the next command."""
 
     logs_failures = False
+    is_provider = False
 
     def __init__(self, task: Task, slots: int, stack: contextlib.AsyncExitStack, note: Callable[[str], None]) -> None:
         folder = cache_folder() / "containers"
@@ -131,9 +135,6 @@ class OwnContainers(Containers):
             folder = Path(stack.enter_context(temporary_place())) / "containers"
         super().__init__(folder, slots)
         self._roots.note = note
-
-    async def _clear_roots(self) -> None:
-        """Keep the unpacked images, because other commands may be using them."""
 
 
 def temporary_place() -> tempfile.TemporaryDirectory[str]:

@@ -1,21 +1,27 @@
-"""The cache of unpacked container images. An unpacked image is called a root."""
+"""The cache of unpacked container images. An unpacked image is called a root.
+
+A root outlasts its job and a restart. `TreeCache` writes it as a draft, flushes it to disk and only then gives it its
+name, so a root that a kill or a power cut has interrupted is never used.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import os
 import shutil
 import tempfile
+import time
 from collections.abc import AsyncIterator, Callable
 from functools import partial
 from pathlib import Path
-from typing import IO
 
 import msgspec
+from blake3 import blake3
 
-from quorate.crypto.digests import digest, stream_digest
-from quorate.errors import DiskFull, InvalidField
+from quorate.crypto.digests import digest
+from quorate.errors import DiskFull, InvalidField, QuorateError
 from quorate.execute.containers.archive import FIELD, require_unpacked_bytes, wrap_archive_errors
 from quorate.execute.containers.task import (
     INLINE_UNPACKED_BYTES_MAX,
@@ -23,12 +29,20 @@ from quorate.execute.containers.task import (
     ContainerTask,
     LargeImage,
 )
-from quorate.execute.packages.cache import LIMIT_VARIABLE, SPARE_BYTES, CacheRecord, in_thread
+from quorate.execute.packages.cache import (
+    DRAFT,
+    LIMIT_VARIABLE,
+    SPARE_BYTES,
+    CacheRecord,
+    counted_bytes,
+    in_thread,
+    limit_bytes,
+)
 from quorate.execute.packages.tree_cache import TreeCache
 from quorate.execute.sandbox.command import JailHandles
 from quorate.execute.sandbox.messages import ImageUnpacked, UnpackImage
 from quorate.execute.sandbox.supervisors import JailSupervisors
-from quorate.execute.worker_jail import NOBODY
+from quorate.execute.worker_jail import NOBODY, machine_name
 from quorate.files.file_formatting import file_size
 from quorate.files.user_notes import ProgressNote
 from quorate.model.job_parts.dataset import block_count
@@ -36,6 +50,13 @@ from quorate.model.job_parts.dataset import block_count
 ROOT, FACTS = "root", "image.json"
 UNPACKING_S = 120
 """The base timeout for unpacking an image. A large image gets extra time in proportion to its size."""
+UNATTENDED_MAX = 3
+"""The most images whose unpacking goes on after their jobs have ended. Nobody pays for that work."""
+UNUSED_S_MAX = 7 * 24 * 3600
+"""How long a provider keeps a root that no job uses. It keeps the chunks of a large image equally long."""
+TIDY_INTERVAL_S = 3600
+
+log = logging.getLogger("quorate.node")
 
 
 class ImageRoots:
@@ -45,27 +66,115 @@ class ImageRoots:
     def __init__(self, folder: Path, supervisors: JailSupervisors) -> None:
         self.note: Callable[[str], None] = lambda line: None
         self._folder = folder
-        self._cache = TreeCache(folder / "roots")
+        self._cache = _open_cache(folder)
         self._supervisors = supervisors
         self._unpacking_large = asyncio.Lock()
+        self._unattended: set[asyncio.Task[contextlib.ExitStack]] = set()
+        self._tidying: asyncio.Task[None] | None = None
 
-    async def clear(self) -> None:
-        await asyncio.to_thread(shutil.rmtree, self._folder, ignore_errors=True)
+    def start_tidying(self) -> None:
+        """From now until `close`, regularly delete the remains of a killed process, and roots that nobody uses."""
+        self._tidying = self._tidying or asyncio.create_task(self._tidy_regularly())
+
+    async def close(self) -> None:
+        """Stop all work in the background. The finished roots stay."""
+        running = [*self._unattended, *filter(None, [self._tidying])]
+        self._tidying = None
+        for work in running:
+            if not work.cancelling():  # a second cancel would interrupt the wait for its process
+                work.cancel()
+        await asyncio.gather(*running, return_exceptions=True)
+
+    async def forget(self, task: ContainerTask) -> None:
+        """Delete the roots that any version of the entry has made from the task's image."""
+        for entry in list(self._cache.folder.glob(f"*-{_name_image(task)}")):
+            await in_thread(partial(self._cache.discard, entry.name))
 
     @contextlib.asynccontextmanager
     async def root_of(self, task: ContainerTask) -> AsyncIterator[tuple[Path, ImageUnpacked]]:
         """Yield the task's unpacked image, protected from eviction meanwhile. Raise a UserError or a WorldError."""
         name = _name_entry(task)
+        entry = self._cache.folder / name
         with contextlib.ExitStack() as held:
-            if not await in_thread(partial(self._cache.hold, name, held)):
-                async with self._unpacking_large if task.image_set else contextlib.nullcontext():
-                    await self._make(name, held, task)
-            entry = self._cache.folder / name
+            if not await in_thread(partial(self._hold, name, held)):
+                held.push(await self._make_beyond_job(name, task))
+            if task.image_set and not (entry / _name_proof(task)).exists():
+                # Anyone can copy the program that names another user's large image. So a data set gives access to the
+                # root only once it has proved to contain that image.
+                await _read_large_image(task, lambda blocks: None)
+                (entry / _name_proof(task)).touch()
             with self._cache.guard(name):
-                yield entry / ROOT, msgspec.json.decode((entry / FACTS).read_bytes(), type=ImageUnpacked)
+                yield entry / ROOT, _read_facts(entry)
 
-    async def _make(self, name: str, held: contextlib.ExitStack, task: ContainerTask) -> None:
+    def _hold(self, name: str, held: contextlib.ExitStack) -> bool:
+        """Return whether the root exists and is complete. If so, protect it until `held` is closed."""
+        with contextlib.ExitStack() as attempt:
+            if not self._cache.hold(name, attempt):
+                return False
+            with contextlib.suppress(FileNotFoundError, msgspec.DecodeError):
+                _read_facts(self._cache.folder / name)
+                held.push(attempt.pop_all())
+                return True
+        self._cache.discard(name)
+        return False
+
+    async def _make_beyond_job(self, name: str, task: ContainerTask) -> contextlib.ExitStack:
+        """Make the root, and return the hold on it. Unpacking that has begun goes on if the caller is cancelled.
+
+        A vote ends soon after enough providers agree. A provider that had to unpack the image first would otherwise
+        lose that work each time, and never again take part in a vote on this image.
+        """
+        has_begun = asyncio.Event()
+        making = asyncio.create_task(self._make_in_turn(name, task, has_begun))
+        try:
+            return await asyncio.shield(making)
+        except asyncio.CancelledError:
+            if not has_begun.is_set() or len(self._unattended) >= UNATTENDED_MAX:
+                making.cancel()
+            self._unattended.add(making)
+            making.add_done_callback(self._finish_unattended)
+            raise
+
+    def _finish_unattended(self, making: asyncio.Task[contextlib.ExitStack]) -> None:
+        self._unattended.remove(making)
+        if making.cancelled():
+            return
+        if error := making.exception():
+            log.info("the image of a job that has ended was not unpacked: %s", type(error).__name__)
+        else:
+            making.result().close()
+
+    async def _make_in_turn(self, name: str, task: ContainerTask, has_begun: asyncio.Event) -> contextlib.ExitStack:
+        with contextlib.ExitStack() as held:
+            async with self._unpacking_large if task.image_set else contextlib.nullcontext():
+                await self._make(name, held, task, has_begun)
+            await in_thread(self._evict)  # a small image is unpacked even if no space could be reserved for it
+            return held.pop_all()
+
+    async def _tidy_regularly(self) -> None:
+        while True:
+            try:
+                await in_thread(partial(self._evict, used_before_s=time.time() - UNUSED_S_MAX))
+            except (QuorateError, OSError) as error:
+                log.warning("unused images were not deleted: %s", error)
+            await asyncio.sleep(TIDY_INTERVAL_S)
+
+    def _evict(self, used_before_s: float = 0) -> None:
+        """Delete abandoned drafts, the roots that were last used before `used_before_s`, and then the least recently
+        used ones until the cache is within its limit. Whatever is in use stays."""
+        records = self._cache.records()
+        for name in [name for name in records if name.endswith(DRAFT)]:
+            self._cache.evict(name)
+            del records[name]  # a draft that is being written makes its own room
+        for name in list(records):
+            with contextlib.suppress(FileNotFoundError):
+                is_stale = (self._cache.folder / name).stat().st_mtime < used_before_s
+                if (is_stale or counted_bytes(records.values()) > limit_bytes()) and self._cache.evict(name):
+                    del records[name]
+
+    async def _make(self, name: str, held: contextlib.ExitStack, task: ContainerTask, has_begun: asyncio.Event) -> None:
         async def fill(draft: Path) -> CacheRecord:
+            has_begun.set()
             (draft / ROOT).mkdir()
             if os.geteuid() == 0:
                 os.chown(draft / ROOT, NOBODY, NOBODY)
@@ -88,17 +197,15 @@ class ImageRoots:
             return await self._supervisors.ask(draft / ROOT, order, ImageUnpacked)
 
     async def _unpack_large(self, draft: Path, task: ContainerTask) -> ImageUnpacked:
-        with wrap_archive_errors():
-            image = msgspec.json.decode(task.module, type=LargeImage)
+        image = _describe_large_image(task)
         size_bytes = task.workspace.data[-1].size_bytes
         require_unpacked_bytes(max(size_bytes, image.disk_bytes))
         self.note(ProgressNote(f"unpacking the image ({file_size(image.disk_bytes)}), once"))
         await self._cache.reserve(draft, CacheRecord(max(size_bytes, image.disk_bytes)), "the image")
         with tempfile.TemporaryFile(dir=draft) as archive:
-            await _copy_data_set(task, archive)
-            if await in_thread(partial(stream_digest, archive)) != image.digest:
-                message = "the image is not the one that the job names, so it has changed since it was checked"
-                raise InvalidField(message, field=FIELD, fix="wait until nothing writes to it, then try again")
+            await _read_large_image(task, archive.write)
+            archive.flush()
+            (draft / _name_proof(task)).touch()
             # the archive now takes space too
             await self._cache.reserve(draft, CacheRecord(image.disk_bytes), "the image")
             handles = JailHandles(inputs=archive.fileno())
@@ -107,16 +214,60 @@ class ImageRoots:
                 return await self._supervisors.ask(draft / ROOT, order, ImageUnpacked)
 
 
+def measure_roots(folder: Path) -> int:
+    """Return the disk space that the roots below `folder` take, in bytes."""
+    return counted_bytes(_open_cache(folder).records().values())
+
+
+def delete_roots(folder: Path) -> None:
+    """Delete the roots below `folder` that are not in use. An interruption leaves no partial root under its name."""
+    cache = _open_cache(folder)
+    for name in cache.records():
+        cache.evict(name)
+
+
+def _open_cache(folder: Path) -> TreeCache:
+    return TreeCache(folder / "roots")
+
+
+def _read_facts(entry: Path) -> ImageUnpacked:
+    return msgspec.json.decode((entry / FACTS).read_bytes(), type=ImageUnpacked)
+
+
 def _name_entry(task: ContainerTask) -> str:
-    """Return the cache key of a task's image. Anyone can copy the program that describes another user's large image, so
-    the name also covers the data set's key and chunks, which the provider has fetched and checked for this job."""
-    sets = msgspec.msgpack.encode([(data.key, data.chunks) for data in filter(None, [task.image_set])])
-    form = {1: "pinned" if task.is_pinned else "plain", 2: "revised", 3: "v3"}[task.version]
-    return f"{form}-{digest('image root', task.digest, sets).hex()}"
+    """Return the cache key of a task's root. In version 3, one archive may have images for several processors."""
+    form = {1: "pinned" if task.is_pinned else "plain", 2: "revised", 3: f"v3_{machine_name()}"}[task.version]
+    return f"{form}-{_name_image(task)}"
 
 
-async def _copy_data_set(task: ContainerTask, target: IO[bytes]) -> None:
+def _name_image(task: ContainerTask) -> str:
+    """Return a name for the task's image. A job without a data set must never get the name of a large image, because
+    it would then reach that root without a proof."""
+    return digest("large image root" if task.image_set else "image root", task.digest).hex()
+
+
+def _name_proof(task: ContainerTask) -> str:
+    """Return the name of the file which records that the task's data set contains the image of a root. It covers the
+    set's key and chunks, which the provider has fetched and checked for this job."""
+    data = task.workspace.data[-1]
+    return f"proof-{digest('image data set', msgspec.msgpack.encode((data.key, data.chunks))).hex()}"
+
+
+@wrap_archive_errors()
+def _describe_large_image(task: ContainerTask) -> LargeImage:
+    return msgspec.json.decode(task.module, type=LargeImage)
+
+
+async def _read_large_image(task: ContainerTask, write: Callable[[bytes], object]) -> None:
+    """Pass the content of the image's data set to `write`. Raise InvalidField unless it is what the job names."""
     assert task.blocks is not None
-    while target.tell() < task.workspace.data[-1].size_bytes:
-        blocks = await task.blocks(len(task.workspace.data) - 1, block_count(target.tell()))
-        await in_thread(partial(target.write, blocks))
+    hasher = blake3()
+    position = 0
+    while position < task.workspace.data[-1].size_bytes:
+        blocks = await task.blocks(len(task.workspace.data) - 1, block_count(position))
+        await in_thread(partial(hasher.update, blocks))
+        await in_thread(partial(write, blocks))
+        position += len(blocks)
+    if hasher.digest() != _describe_large_image(task).digest:
+        message = "the image is not the one that the job names, so it has changed since it was checked"
+        raise InvalidField(message, field=FIELD, fix="wait until nothing writes to it, then try again")
