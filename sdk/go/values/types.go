@@ -2104,7 +2104,8 @@ func (JobCopyNews) ValueNoun() string { return "job_copy_news" }
 // sets of the sealed input, in their order. - A job that `disputes` another job is a copy of it, for a jury. A job
 // with a `cause` is a step of a clause's case. - Without `buy`, the job buys at the providers' posted prices. - If the
 // program is sealed, `sealed_modules` has the digests of the ciphertexts that replace the last entries of
-// `program.modules` (the program, then its dependencies).
+// `program.modules` (the program, then its dependencies). - With `scratch_bytes`, the files that the run writes are on
+// the provider's disk, and may take that many bytes. They then do not count as memory.
 type JobCore struct {
 	Network           Digest        `json:"network"`
 	Requester         Digest        `json:"requester"`
@@ -2139,6 +2140,7 @@ type JobCore struct {
 	DisputeDisclosure string        `json:"dispute_disclosure"`
 	Nonce             Digest        `json:"nonce"`
 	SealedModules     []Digest      `json:"sealed_modules"`
+	ScratchBytes      int64         `json:"scratch_bytes"`
 }
 
 func (JobCore) ValueNoun() string { return "job_core" }
@@ -5859,6 +5861,7 @@ type OfferLine struct {
 	FuelMax          int64    `json:"fuel_max"`
 	Simulated        []string `json:"simulated"`
 	StorageBytes     int64    `json:"storage_bytes"`
+	KeepsFilesOnDisk bool     `json:"keeps_files_on_disk"`
 }
 
 // An auction of public jobs, as the buyer's `node` states it. A run may cost at most `price_micro`.

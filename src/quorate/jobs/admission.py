@@ -13,7 +13,7 @@ from quorate.crypto.checkpoints import trust_of
 from quorate.crypto.digests import value_digest
 from quorate.errors import AboveCap, ConsumerTooSmall, ContradictoryOptions, Fix, InvalidField, Options, PolicyRefused
 from quorate.execute.kinds import kind_of
-from quorate.jobs.large_files import require_returnable_output
+from quorate.jobs.large_files import require_returnable_output, require_usable_scratch
 from quorate.jobs.preemption import require_preemptible_options
 from quorate.ledger.penalties.jury import find_jury_obstacle
 from quorate.market.amount_formatting import in_credits
@@ -135,6 +135,7 @@ def _check_options(job: Job, genesis: Genesis, now_ms: Millis) -> None:
     kind.admit(core)
     require_compatible_options(core)
     require_returnable_output(core)
+    require_usable_scratch(core)
     _check_proving_options(job)
     _check_wait(core)
     if core.data:

@@ -43,6 +43,16 @@ def require_returnable_output(core: JobCore) -> None:
         )
 
 
+def require_usable_scratch(core: JobCore) -> None:
+    """Raise ContradictoryOptions if the job asks for its files to be on disk, but its kind of job cannot have that."""
+    if core.scratch_bytes and not supports_large_results(core.program, core.elements, tier_of(core)):
+        raise ContradictoryOptions(
+            "only a job that could return large files can keep its files on disk",
+            field="scratch_bytes",
+            fix="leave scratch_bytes at 0",
+        )
+
+
 def _suggest_options(core: JobCore) -> str:
     """Return advice for an error message: which options to change so that the job could return files above 64 MiB."""
     if core.is_array:

@@ -227,6 +227,7 @@ def _describe_offer(core: JobCore, entry: RosterEntry, offer: Offer, meter: Mete
         memory_bytes_max=offer.memory_bytes_max,
         fuel_max=offer.fuel_max,
         storage_bytes=offer.storage_bytes,
+        keeps_files_on_disk=core.program.disk_capability in offer.capabilities,
         simulated=(*offer.simulated, *tier_of(core).simulated),
     )
 

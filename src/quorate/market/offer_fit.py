@@ -154,6 +154,8 @@ def _check_resources(core: JobCore, offer: Offer) -> str:
     ):
         if has < wanted:
             return f"has {has} {unit}, the job asks for {wanted}"
+    if core.scratch_bytes and core.program.disk_capability not in offer.capabilities:
+        return "cannot keep the files of a run on disk"
     return ""
 
 

@@ -127,6 +127,8 @@ class JobCore(Value, frozen=True, tag="job_core"):
     - Without `buy`, the job buys at the providers' posted prices.
     - If the program is sealed, `sealed_modules` has the digests of the ciphertexts that replace the last entries of
       `program.modules` (the program, then its dependencies).
+    - With `scratch_bytes`, the files that the run writes are on the provider's disk, and may take that many bytes. They
+      then do not count as memory.
     """
 
     network: Hash
@@ -162,6 +164,7 @@ class JobCore(Value, frozen=True, tag="job_core"):
     dispute_disclosure: Literal["none", "jury"]  # whether a jury may read a private job
     nonce: Bytes32
     sealed_modules: Annotated[tuple[Hash, ...], msgspec.Meta(max_length=1 + DEPENDENCIES_MAX), Since(12)] = ()
+    scratch_bytes: Annotated[Count, Since(14)] = 0
 
     def __post_init__(self) -> None:
         """A media type is empty, or `type/subtype` in lower case. `privacy` is a sorted set. A private job has

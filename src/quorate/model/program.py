@@ -31,6 +31,8 @@ FIRST_ENGINE, SECOND_ENGINE = 1, 2
 """The versions of the WebAssembly engine. The second supports more, and otherwise gives the results of the first."""
 RUNS_SECOND_ENGINE = "wasm:engine-2"
 """An offer has this capability if its machine has passed all test vectors of the second engine in the self-test."""
+NATIVE_DISK, CONTAINER_DISK = "disk:native", "disk:container"
+"""An offer has these capabilities if its machine has kept the files of such a run on disk in the self-test."""
 
 
 class Program(Value, frozen=True, tag="program"):
@@ -96,6 +98,11 @@ class Program(Value, frozen=True, tag="program"):
     def may_split(self) -> bool:
         """Whether the program can be nondeterministic, so that honest members may vote differently."""
         return self.kind in (CONTAINER, PINNED_CONTAINER, NATIVE)
+
+    @property
+    def disk_capability(self) -> str:
+        """The capability of a provider that can keep the files of such a program on disk (`JobCore.scratch_bytes`)."""
+        return NATIVE_DISK if self.kind == NATIVE else CONTAINER_DISK
 
     @property
     def has_fine_time(self) -> bool:

@@ -160,6 +160,11 @@ func ReadOffer(signed values.Signed, keys values.KeyBundle, core *values.JobCore
 	}
 	fits(asked.CpuCores <= offer.CpuCores && max(asked.StorageBytes, stored) <= offer.StorageBytes, "resources")
 	fits(asked.BandwidthBytesPerS <= offer.BandwidthBytesPerS && asked.GpuUnits <= offer.GpuUnits, "resources")
+	disk := "disk:container"
+	if core.Program.Kind == "native" {
+		disk = "disk:native"
+	}
+	fits(core.ScratchBytes == 0 || slices.Contains(offer.Capabilities, disk), "resources")
 	fits(len(core.Regions) == 0 || slices.Contains(core.Regions, offer.Region), "regions")
 	tiers := lists.Map(offer.Tiers, func(tier values.TierPrice) string { return tier.Name })
 	fits(lists.Within(core.Privacy, tiers) && servesTier(core, &offer), "privacy")

@@ -2341,7 +2341,8 @@ export interface JobCopyNews {
  * sets of the sealed input, in their order. - A job that `disputes` another job is a copy of it, for a jury. A job
  * with a `cause` is a step of a clause's case. - Without `buy`, the job buys at the providers' posted prices. - If the
  * program is sealed, `sealed_modules` has the digests of the ciphertexts that replace the last entries of
- * `program.modules` (the program, then its dependencies).
+ * `program.modules` (the program, then its dependencies). - With `scratch_bytes`, the files that the run writes are on
+ * the provider's disk, and may take that many bytes. They then do not count as memory.
  */
 export interface JobCore {
   readonly type: "job_core";
@@ -2378,6 +2379,7 @@ export interface JobCore {
   readonly dispute_disclosure: "jury" | "none";
   readonly nonce: Uint8Array;
   readonly sealed_modules?: ReadonlyArray<Uint8Array>;
+  readonly scratch_bytes?: bigint;
 }
 
 /**
@@ -6577,6 +6579,7 @@ export interface OfferLine {
   readonly fuel_max: bigint;
   readonly simulated: ReadonlyArray<string>;
   readonly storage_bytes: bigint;
+  readonly keeps_files_on_disk: boolean;
 }
 
 /**

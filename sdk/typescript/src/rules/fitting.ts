@@ -142,6 +142,7 @@ function covered(core: v.JobCore, offer: v.Offer): Record<string, boolean> {
   );
   const tiers = offer.tiers.map(({ name }) => name);
   const called = functionFor(program, offer);
+  const disk = program.kind === "native" ? "disk:native" : "disk:container";
   return {
     wasm_tier: !CLASSES_TOO_SMALL[program.wasm_tier].includes(offer.device_class),
     program: within(capabilitiesFor(program), offer.capabilities),
@@ -150,6 +151,7 @@ function covered(core: v.JobCore, offer: v.Offer): Record<string, boolean> {
     fuel: limits.fuel <= offer.fuel_max,
     cpu_cores: resources.cpu_cores <= offer.cpu_cores,
     storage_bytes: max(resources.storage_bytes, dataBytes) <= offer.storage_bytes,
+    scratch_bytes: !core.scratch_bytes || offer.capabilities.includes(disk),
     bandwidth_bytes_per_s: resources.bandwidth_bytes_per_s <= offer.bandwidth_bytes_per_s,
     gpu_units: resources.gpu_units <= offer.gpu_units,
     regions: !core.regions.length || core.regions.includes(offer.region),

@@ -384,6 +384,7 @@ class OfferLine(msgspec.Struct, frozen=True):
     fuel_max: int
     simulated: tuple[str, ...]
     storage_bytes: int = 0
+    keeps_files_on_disk: bool = False
 
 
 class Risk(msgspec.Struct, frozen=True):

@@ -48,6 +48,9 @@ class RunStatus(StrEnum):
     WORKER_DEATH = "worker_death"
     CANCELLED = "cancelled"
     SESSION_FAILED = "session_failed"  # the members' joint computation on secret shares failed
+    DISK_FULL = "disk_full"
+    """The run's files on disk exceeded the job's `scratch_bytes`, or the provider's free space. It is no vote, because
+    file systems count differently, and a poll can see a brief peak at one provider and miss it at another."""
 
 
 FAILURES = frozenset(
@@ -59,6 +62,7 @@ FAILURES = frozenset(
         RunStatus.WORKER_DEATH,
         RunStatus.CANCELLED,
         RunStatus.SESSION_FAILED,
+        RunStatus.DISK_FULL,
     }
 )
 VOTABLE = frozenset(RunStatus) - FAILURES
