@@ -19,7 +19,7 @@ from pathlib import Path
 
 from quorate.errors import InvalidField, UserError, WorldError
 from quorate.execute import frames, worker_jail
-from quorate.execute.containers.archive import FIELD, PIECE_BYTES, PROCESSORS, read_image
+from quorate.execute.containers.archive import FIELD, PIECE_BYTES, PROCESSORS, read_image, read_images
 from quorate.execute.containers.unpack import unpack
 from quorate.execute.sandbox import messages, namespaces, syscall_filter, traced_folder
 from quorate.execute.sandbox.backend import TRACER
@@ -105,7 +105,11 @@ def _unpack_image(order: messages.UnpackImage, handles: list[int]) -> messages.I
     worker_jail.drop_privileges()
     worker_jail.lower_limits({resource.RLIMIT_DATA: UNPACKING_MEMORY_BYTES})
     os.nice(worker_jail.JailPolicy().niceness)
-    image = read_image(os.fdopen(handles[0], "rb") if handles else order.archive)
+    archive = os.fdopen(handles[0], "rb") if handles else order.archive
+    image = read_images(archive).get(order.processor) if order.version >= 3 else read_image(archive)
+    if image is None:
+        message = f"the archive has no image for {order.processor[:16]!r}, the processor that the job names"
+        raise InvalidField(message, field=FIELD, fix=f"docker build --platform linux/{here}")
     if image.processor != here:
         fix = f"docker build --platform linux/{here}"
         raise InvalidField(

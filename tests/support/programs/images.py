@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import io
+import json
 import shutil
 import tarfile
 from functools import cache
@@ -13,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from quorate.execute.containers.engine import diagnose_containers
-from quorate.execute.containers.packing import layer_of_programs, oci_archive
+from quorate.execute.containers.packing import layer_of_programs, oci_archive, tar_of
 
 TOOLS = ("sh", "cat", "chmod", "env", "head", "ln", "ls", "mkdir", "mkfifo", "sleep", "sort", "tr", "truncate", "yes")
 Entry = tuple[tarfile.TarInfo, bytes]
@@ -36,6 +37,17 @@ def layer(*entries: Entry) -> bytes:
         for header, content in entries:
             tar.addfile(header, io.BytesIO(content))
     return packed.getvalue()
+
+
+def join_archives(*parts: tuple[bytes, dict[str, object]]) -> bytes:
+    """Return one OCI archive whose index lists the manifest of each archive, with further fields."""
+    files: dict[str, bytes] = {}
+    listed = []
+    for archive, fields in parts:
+        with tarfile.open(fileobj=io.BytesIO(archive)) as tar:
+            files |= {member.name: archive[member.offset_data :][: member.size] for member in tar}
+        listed.append(json.loads(files["index.json"])["manifests"][0] | fields)
+    return tar_of(files | {"index.json": json.dumps({"schemaVersion": 2, "manifests": listed}).encode()})
 
 
 @cache

@@ -15,11 +15,11 @@ from pathlib import Path
 
 import pytest
 from tests.support.long_mode import sample
-from tests.support.programs.images import Entry, entry, layer, link
+from tests.support.programs.images import Entry, entry, join_archives, layer, link
 
 from quorate.errors import DiskFull, TooLarge, UserError
 from quorate.execute.containers import archive
-from quorate.execute.containers.archive import read_image
+from quorate.execute.containers.archive import read_image, read_images
 from quorate.execute.containers.layers import RootTree
 from quorate.execute.containers.packing import oci_archive, tar_of
 from quorate.execute.containers.unpack import unpack
@@ -137,6 +137,78 @@ def test_the_scratch_folder_hides_nothing_of_the_image(given: Entry, scratch: st
     assert unpack(read_image(oci(layer(given))), tmp_path, 1 << 30, version=2).scratch_folder == scratch
 
 
+def unpack_version_3(image: bytes, root: Path) -> None:
+    (only,) = read_images(image).values()
+    unpack(only, root, 1 << 30, version=3)
+
+
+def test_version_3_keeps_tmp_and_dates_and_adds_volumes_and_host_names(tmp_path: Path) -> None:
+    folder = entry("fonts", type=tarfile.DIRTYPE, mtime=77)
+    files = layer(folder, entry("fonts/a"), entry("tmp/rate", b"7"), entry("etc/hosts", b"127.0.0.9 own\n"))
+    volumes = {name: {} for name in ("/data/out", "/tmp/cache", "/fonts/a/x", "/../up", "/" + "x" * 300, "/a\0")}
+    image = oci(files, layer(link("etc/hostname", str(tmp_path / "victim"))), config={"Volumes": volumes})
+    new, old = tmp_path / "3", tmp_path / "2"
+    new.mkdir()
+    old.mkdir()
+    unpack_version_3(image, new)
+    assert (new / "tmp/rate").read_bytes() == b"7"
+    assert [(new / name).stat().st_mtime for name in ("fonts", "etc", "data/out", "tmp/cache", "up")] == [77, *[0] * 4]
+    assert (new / "etc/hosts").read_text().split()[-4:] == ["127.0.1.1", "job", "127.0.0.9", "own"]
+    assert (new / "etc/hostname").read_text() == "job\n"
+    assert not (tmp_path / "victim").exists()
+    released = unpack(read_image(image), old, 1 << 30, version=2)
+    assert RootTree(read_image(image), 3).older_disk_bytes == released.disk_bytes
+    assert os.listdir(old / "tmp") == []
+    assert (old / "etc/hosts").read_text() == "127.0.0.9 own\n"
+    assert not (old / "data").exists()
+
+
+@pytest.mark.parametrize(
+    ("given", "is_link"),
+    [(link("tmp", "var/tmp"), True), (link("tmp", "tmp"), False), (link("tmp", "work"), False), (entry("tmp"), False)],
+)
+def test_tmp_is_always_a_directory_in_version_3(given: Entry, is_link: bool, tmp_path: Path) -> None:
+    unpack_version_3(oci(layer(given)), tmp_path)
+    assert (tmp_path / "tmp").is_dir()
+    assert (tmp_path / "tmp").is_symlink() == is_link
+
+
+@pytest.mark.parametrize(("named", "folder"), [("/tmp/app", "/tmp/app"), ("/tmp", ""), ("/tmp/none", "")])
+def test_version_3_can_start_below_tmp(named: str, folder: str) -> None:
+    image = read_image(oci(layer(entry("tmp/app/x")), config={"WorkingDir": named}))
+    assert (RootTree(image, 3).folder, RootTree(image, 2).folder) == (folder, "")
+
+
+def test_version_3_accepts_an_empty_layer_and_a_pipe_that_is_removed(tmp_path: Path) -> None:
+    pipe = layer(entry("run/p", type=tarfile.FIFOTYPE))
+    for image in (oci(TOOL, b""), oci(TOOL, pipe, layer(entry("run/.wh.p")))):
+        (only,) = read_images(image).values()
+        assert RootTree(only, 3).needs_version_3
+        assert RootTree(only, 3).can_execute("/bin/tool")
+        with pytest.raises(UserError):
+            RootTree(read_image(image), 2)
+    with pytest.raises(UserError, match="'q' is a device, a pipe"):
+        unpack_version_3(oci(pipe, layer(entry("q", type=tarfile.LNKTYPE, linkname="run/p"), entry("run"))), tmp_path)
+
+
+def test_version_3_finds_the_image_for_each_processor() -> None:
+    def part(name: str, processor: str, variant: str = "") -> tuple[bytes, dict[str, object]]:
+        platform = {"os": "linux", "architecture": processor, "variant": variant}
+        return oci(TOOL, architecture=processor, config={"Cmd": [name]}), {"platform": platform}
+
+    signature = (oci(b"{}", architecture="", os=""), {})
+    attestation = (oci(b"[]", rootfs=None), {"platform": {"os": "unknown"}})
+    parts = [part("fast", "amd64", "v3"), part("arm", "arm64", "v8"), part("z", "s390x"), part("plain", "amd64")]
+    several = join_archives(signature, attestation, *parts)
+    found = {name: (image.command, image.needs_version_3) for name, image in read_images(several).items()}
+    assert found == {"amd64": (("plain",), True), "arm64": (("arm",), True)}
+    assert not read_images(join_archives(attestation, parts[1]))["arm64"].needs_version_3
+    with pytest.raises(UserError, match="5 images"):
+        read_image(several)
+    with pytest.raises(UserError, match="2 images"):
+        read_images(join_archives(*parts, part("other", "amd64")))
+
+
 def test_a_tree_survives_json() -> None:
     tree = RootTree(read_image(oci(TOOL, layer(entry("a/\udcff"), link("b", "bin")))))
     restored = RootTree.restore(json.loads(json.dumps(vars(tree))))
@@ -195,6 +267,8 @@ REFUSED = {
 @pytest.mark.parametrize("words", REFUSED)
 def test_a_bad_image_is_refused_before_anything_is_written(words: str, tmp_path: Path) -> None:
     with pytest.raises(UserError, match=f"^container: .*{words}.*fix: "):
+        unpack_version_3(REFUSED[words], tmp_path)
+    with pytest.raises(UserError, match=f"^container: .*{words}.*fix: "):
         unpacked(REFUSED[words], tmp_path)
     assert os.listdir(tmp_path) == []
 
@@ -223,3 +297,6 @@ def test_damage_anywhere_is_an_error_of_ours() -> None:
         damaged[chance.choice([at for at, byte in enumerate(whole) if byte])] = chance.randrange(256)
         with contextlib.suppress(UserError):
             RootTree(read_image(oci(bytes(damaged)) if whole is inner else bytes(damaged)))
+        with contextlib.suppress(UserError):
+            for image in read_images(oci(bytes(damaged)) if whole is inner else bytes(damaged)).values():
+                RootTree(image, 3)

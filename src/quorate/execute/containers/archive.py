@@ -1,6 +1,7 @@
 """Reads a saved image: an OCI archive, or what `docker save` writes. Nothing in it is trusted.
 
-Sources: `image-layout.md`, `manifest.md` and `config.md` of the OCI image specification 1.1.
+`read_image` accepts what versions 1 and 2 of a job's entry accept, and `read_images` what version 3 does.
+Sources: `image-layout.md`, `image-index.md`, `manifest.md` and `config.md` of the OCI image specification 1.1.
 """
 
 from __future__ import annotations
@@ -38,6 +39,8 @@ GLOBAL_HEADERS_MAX = 64
 SKIMMED_BYTES_MAX = 32 * MIB
 """`refuse_bomb` scans layers up to this total size, twice the gzipped size of UNPACKED_BYTES_MAX zeros."""
 INDEX_DEPTH_MAX = 3
+MANIFESTS_MAX = 256
+EMPTY_DIGEST = f"sha256:{hashlib.sha256().hexdigest()}"
 PROCESSORS = {"x86_64": "amd64", "aarch64": "arm64"}
 """Maps the jail's architecture names to the names that images use."""
 SAVE_AGAIN = "save the image again: docker save NAME -o tool.tar"
@@ -67,6 +70,25 @@ class _OciManifest(msgspec.Struct):
     layers: tuple[_Descriptor, ...] = ()
 
 
+class _Variant(msgspec.Struct):
+    variant: str = ""
+
+
+class _IndexEntry(msgspec.Struct):
+    digest: str
+    platform: _Variant | None = None
+
+
+class _ImageOrArtefact(msgspec.Struct, rename="camel"):
+    """An OCI index or manifest, with the fields that tell the images in one archive apart. An artefact, such as a
+    signature, has an `artifact_type`, or a configuration that is not that of an image."""
+
+    manifests: tuple[_IndexEntry, ...] | None = None
+    config: _Descriptor | None = None
+    layers: tuple[_Descriptor, ...] | None = None
+    artifact_type: str = ""
+
+
 class _ImagePaths(msgspec.Struct, frozen=True, rename="pascal"):
     config: str
     layers: tuple[str, ...]
@@ -77,6 +99,7 @@ class _StartSettings(msgspec.Struct, rename="pascal"):
     entrypoint: tuple[str, ...] | None = None
     cmd: tuple[str, ...] | None = None
     working_dir: str | None = None
+    volumes: msgspec.Raw = msgspec.Raw(b"null")  # decoded later, because versions 1 and 2 accept any value here
 
 
 class _LayerDigests(msgspec.Struct):
@@ -106,6 +129,9 @@ class SavedImage(NamedTuple):
     working_dir: str
     entrypoint: tuple[str, ...]
     """The image's ENTRYPOINT: the first words of `command`, which Docker also puts before the user's arguments."""
+    volumes: tuple[str, ...] = ()
+    needs_version_3: bool = False
+    """Whether `read_image` would not return this image, because of other entries in the archive or an empty layer."""
 
     def order_layers(self) -> list[tuple[int, ImageLayer]]:
         """Return (index, layer) pairs in archive order. Seeking backwards would decompress the archive again."""
@@ -116,22 +142,71 @@ def read_image(archive: bytes | IO[bytes]) -> SavedImage:
     """Parse a saved image. Raise a UserError unless it holds exactly one Linux image for a supported processor."""
     with wrap_archive_errors():
         files = _list_files(io.BytesIO(archive) if isinstance(archive, bytes) else archive)
-        paths = files.only_image()
-        config = files.document(paths.config, _ImageConfig)
-        _require_platform(config)
-        if len(paths.layers) > LAYERS_MAX:
-            raise TooLarge(
-                f"the container image has {len(paths.layers)} layers, which is too many",
-                field=FIELD,
-                limit=str(LAYERS_MAX),
-                fix="merge some of the layers",
-            )
-        named = zip(paths.layers, config.rootfs.diff_ids, strict=True)
-        layers = tuple(ImageLayer(files.stream(path), digest, files.members[path]) for path, digest in named)
+        return _load_image(files, files.only_image())
+
+
+def read_images(archive: bytes | IO[bytes]) -> dict[str, SavedImage]:
+    """Parse a saved image, and return its image for each supported processor. Artefacts, images for other platforms and
+    layers of zero bytes are skipped. Raise a UserError if there is no image, or several for one processor."""
+    with wrap_archive_errors():
+        files = _list_files(io.BytesIO(archive) if isinstance(archive, bytes) else archive)
+        try:
+            only = _load_image(files, files.only_image())
+        except InvalidField:
+            images = _find_images(files)
+            if not images:
+                raise
+        else:
+            # Docker's manifest.json lists one image, even if its index.json has images for further processors.
+            images = {only.processor: only}
+            with contextlib.suppress(InvalidField, TooLarge), wrap_archive_errors():
+                images = _find_images(files) | images
+        return {processor: _drop_empty_layers(image) for processor, image in sorted(images.items())}
+
+
+def _load_image(files: _ArchiveFiles, paths: _ImagePaths) -> SavedImage:
+    config = files.document(paths.config, _ImageConfig)
+    _require_platform(config)
+    if len(paths.layers) > LAYERS_MAX:
+        raise TooLarge(
+            f"the container image has {len(paths.layers)} layers, which is too many",
+            field=FIELD,
+            limit=str(LAYERS_MAX),
+            fix="merge some of the layers",
+        )
+    named = zip(paths.layers, config.rootfs.diff_ids, strict=True)
+    layers = tuple(ImageLayer(files.stream(path), digest, files.members[path]) for path, digest in named)
     start = config.config or _StartSettings()
     entrypoint = start.entrypoint if start.entrypoint and start.entrypoint != ("",) else ()  # [""] resets it
     command = (*entrypoint, *(start.cmd or ()))
-    return SavedImage(config.architecture, start.env or (), command, layers, start.working_dir or "/", entrypoint)
+    volumes: tuple[str, ...] = ()
+    with contextlib.suppress(msgspec.MsgspecError, ValueError):
+        volumes = tuple(sorted(msgspec.json.decode(start.volumes, type=dict[str, msgspec.Raw])))
+    working_dir = start.working_dir or "/"
+    return SavedImage(config.architecture, start.env or (), command, layers, working_dir, entrypoint, volumes)
+
+
+def _find_images(files: _ArchiveFiles) -> dict[str, SavedImage]:
+    """Return the image for each supported processor, among all that the archive lists and contains."""
+    found: dict[str, dict[str, set[_ImagePaths]]] = {}
+    for variant, paths in files.list_manifests():
+        if not {paths.config, *paths.layers} <= files.members.keys():
+            continue
+        try:
+            config = files.document(paths.config, _ImageConfig)
+        except msgspec.MsgspecError:  # an artefact's configuration can have any form
+            continue
+        if config.os == "linux" and config.architecture in PROCESSORS.values():
+            found.setdefault(config.architecture, {}).setdefault(variant, set()).add(paths)
+    # The lowest variant, such as amd64 before amd64/v3, runs on every provider. Two images of the same variant are
+    # different programs, and only the user can say which one is meant.
+    chosen = {processor: _only(variants[min(variants)]) for processor, variants in found.items()}
+    return {processor: _load_image(files, paths)._replace(needs_version_3=True) for processor, paths in chosen.items()}
+
+
+def _drop_empty_layers(image: SavedImage) -> SavedImage:
+    kept = tuple(one for one in image.layers if one.digest != EMPTY_DIGEST or _decompressed(one.stream).read(1))
+    return image._replace(layers=kept, needs_version_3=image.needs_version_3 or len(kept) < len(image.layers))
 
 
 def refuse_bomb(image: SavedImage) -> None:
@@ -275,6 +350,33 @@ class _ArchiveFiles(NamedTuple):
             path = _only(listed & self.members.keys())
         raise ValueError("its index leads to no image")
 
+    def list_manifests(self) -> Iterator[tuple[str, _ImagePaths]]:
+        """Yield the processor variant and the paths of all that may be an image, also from nested indexes."""
+        if "index.json" not in self.members and "manifest.json" in self.members:
+            listed = self.document("manifest.json", list[_ImagePaths])
+            _require_manifests(len(listed))
+            yield from (("", paths) for paths in listed)
+        waiting = [("", "index.json")] if "index.json" in self.members else []
+        for variant, path in waiting:  # the list grows meanwhile
+            try:
+                found = self.document(path, _ImageOrArtefact)
+            except msgspec.MsgspecError:  # an index may list documents of any type
+                continue
+            if found.artifact_type:
+                continue
+            if found.config is not None:
+                yield variant, _ImagePaths(found.config.path, tuple(layer.path for layer in found.layers or ()))
+            for entry in found.manifests or ():
+                below = _Descriptor(entry.digest).path
+                if below in self.members:
+                    waiting.append((entry.platform.variant if entry.platform else "", below))
+            _require_manifests(len(waiting))
+
+
+def _require_manifests(count: int) -> None:
+    if count > MANIFESTS_MAX:  # this also ends a loop of indexes
+        raise ValueError("it lists too many manifests")
+
 
 def _list_files(archive: IO[bytes]) -> _ArchiveFiles:
     """List the outer archive and cache its small files, because a compressed archive has no fast random access."""
@@ -300,7 +402,7 @@ def _only(images: set[Document]) -> Document:
             f"the saved container archive contains {len(images)} images, but a job needs exactly one",
             field=FIELD,
             limit="1",
-            fix="save exactly one image, for one processor",
+            fix="save exactly one image",
         )
     return next(iter(images))
 

@@ -18,14 +18,16 @@ from quorate.model.runs.workspace import NAME_BYTES_MAX, PATH_BYTES_MAX
 
 WORK = "work"
 MOUNTED = ("dev", "proc", "tmp", WORK)
-"""The directories over which each run gets a fresh mount."""
+"""The directories over which each run gets a fresh mount. From version 3 of the entry on, /tmp is not one of them."""
 WHITEOUT, OPAQUE = ".wh.", ".wh..wh..opq"
 LINKS_MAX = 40  # the most symbolic links that are followed in one path
 DEPTH_MAX = 64
 DEV_CHANGES_MAX = 1000
 """Limits the changes examined below /dev. Each whiteout (deletion) is compared with each file, which is quadratic."""
 BLOCK_BYTES = 4096  # the disk space counted for each entry, besides its content
+DATE_S_MAX = 2**32
 PRELOAD = "etc/ld.so.preload"
+IS_SPECIAL = "is a device, a pipe or a sparse file"
 
 
 class LayerFile(NamedTuple):
@@ -46,8 +48,12 @@ class _HardLink(NamedTuple):
     target: str
 
 
-_Change: TypeAlias = "tuple[str, ImageEntry | _HardLink | None]"
-"""A path in a layer and its new entry. None is a whiteout: a marker that deletes a path of the lower layers."""
+class _Change(NamedTuple):
+    """A path in a layer and its new entry. None is a whiteout: a marker that deletes a path of the lower layers."""
+
+    path: str
+    entry: ImageEntry | _HardLink | None
+    date_s: int = 0
 
 
 class _DevChange(NamedTuple):
@@ -59,10 +65,15 @@ class _DevChange(NamedTuple):
 
 
 class RootTree:
-    """The root file system of an image. Raises a UserError that names the first entry that is refused."""
+    """The root file system of an image, for a version of the job's entry. Raises a UserError that names the first entry
+    that is refused. The tree of version 3 also tells what the older versions would make of the image."""
 
-    def __init__(self, image: SavedImage) -> None:
+    def __init__(self, image: SavedImage, version: int = 1) -> None:
+        self._version = version
         self._root: ImageFolder = {}
+        self._special: list[LayerFile] = []  # devices, pipes and sparse files, which a later layer may remove
+        self.dates_s: dict[str, int] = {}
+        """The modification times of directories and symbolic links, by path."""
         self.entry_count = 0
         self.layer_bytes = 0
         in_dev: list[_DevChange] = []
@@ -72,7 +83,9 @@ class RootTree:
         for number in sorted(changes):
             self._apply_layer(changes.pop(number))
         self.hidden_files = sorted({*self._list_covered_files(), *_list_dev_files(in_dev)})
-        """The paths of the image's files that no run sees, because a fresh mount covers their directory."""
+        """The paths of the image's files below /dev, /proc and /tmp, which are covered before version 3."""
+        self.needs_version_3 = image.needs_version_3 or bool(self._special)
+        temporary = self._root.get("tmp", {})
         work = self._root.get(WORK) or {}
         self._root.update({name: {} for name in MOUNTED})
         _require_short(image.working_dir.split("/"))
@@ -84,10 +97,34 @@ class RootTree:
         is_own = work or (start and start[0] not in MOUNTED and isinstance(self._lookup(start), dict))
         self.folder = "/" + "/".join(start) if is_own and "".join(start).isprintable() else ""
         """The image's WorkingDir with links resolved. Empty if that is the root, missing, or covered by a mount."""
+        self.disk_bytes = self.older_disk_bytes = self._measure()
+        """`older_disk_bytes` is the size of the root in versions 1 and 2."""
+        if version >= 3:
+            self._restore_tmp(temporary, start)
+            self._refuse_special_files()
+            self.disk_bytes = self._measure() + BLOCK_BYTES * sum(len(path.split("/")) for path in image.volumes)
+        archive.require_unpacked_bytes(self.disk_bytes)
+
+    def _measure(self) -> int:
         found = [entry for _, entry in self.walk()]
         files = {entry for entry in found if isinstance(entry, LayerFile)}
-        self.disk_bytes = BLOCK_BYTES * len(found) + sum(file.size for file in files)
-        archive.require_unpacked_bytes(self.disk_bytes)
+        return BLOCK_BYTES * len(found) + sum(file.size for file in files)
+
+    def _restore_tmp(self, temporary: ImageEntry, start: list[str]) -> None:
+        """Put the image's /tmp back, unless it leads to no directory of the image. `start` is the WorkingDir."""
+        self._root["tmp"] = temporary
+        if not self.make_folder("tmp"):
+            self._root["tmp"] = {}
+        # A command does not start in /tmp itself, because all of its temporary files would be returned as results.
+        found = self._lookup(start) if start[:1] == ["tmp"] and start[1:] else None
+        if found and isinstance(found, dict) and "".join(start).isprintable():
+            self.folder = "/" + "/".join(start)
+
+    def _refuse_special_files(self) -> None:
+        special = set(self._special)
+        for path, entry in self.walk() if special else ():
+            if isinstance(entry, LayerFile) and entry in special:
+                raise _path_error(path, IS_SPECIAL)
 
     @classmethod
     def restore(cls, attributes: dict[str, Any]) -> RootTree:
@@ -126,9 +163,13 @@ class RootTree:
     def make_folder(self, path: str) -> str:
         """Ensure that a directory exists and return its resolved path, or "" if a file or a mount is in the way."""
         try:
+            _require_short(path.split("/"))
             names = self._resolve(path.split("/"))
-            if not names or names[0] in MOUNTED:
+            is_kept = names[:1] == ["tmp"] and self._version >= 3
+            if not names or (names[0] in MOUNTED and not is_kept):
                 return ""
+            if self._version >= 3:  # the image chooses the path of a volume
+                _require_short(names)
             self._make_dirs(names)
         except InvalidField:
             return ""
@@ -154,15 +195,30 @@ class RootTree:
             if names[:1] == ["dev"] and (is_whiteout or (entry.isreg() and entry.size)):
                 in_dev.append(_DevChange(number, not is_whiteout, "/" + "/".join(names)))
             if is_whiteout:
-                changes.append(("/".join(names), None))
+                changes.append(_Change("/".join(names), None))
             elif names and names[0] != "dev":
-                changes.append(("/".join(names), _parse_entry(entry, LayerFile(number, place, entry.size, entry.mode))))
+                parsed = self._parse_entry(entry, LayerFile(number, place, entry.size, entry.mode))
+                changes.append(_Change("/".join(names), parsed, read_date_s(entry)))
         self.layer_bytes = check.position
         return changes
 
+    def _parse_entry(self, entry: tarfile.TarInfo, file: LayerFile) -> ImageEntry | _HardLink:
+        if entry.isdir():
+            return {}
+        if entry.issym():
+            _require_short(entry.linkname.split("/"))
+            return entry.linkname
+        if entry.islnk():
+            return _HardLink("/".join(_split_path(entry.linkname)))
+        if not entry.isreg() or entry.issparse():
+            if self._version < 3:
+                raise _path_error(entry.name, IS_SPECIAL)
+            self._special.append(file)
+        return file
+
     def _apply_layer(self, changes: list[_Change]) -> None:
         """Apply a layer's changes. Whiteouts come first, because they delete only entries of lower layers."""
-        for path, entry in sorted(changes, key=lambda change: change[1] is not None):
+        for path, entry, date_s in sorted(changes, key=lambda change: change.entry is not None):
             names = path.split("/")
             if entry is None:
                 self._hide(names)
@@ -170,6 +226,8 @@ class RootTree:
             above = self._resolve(names[:-1])
             _require_short([*above, names[-1]])
             folder = self._make_dirs(above)
+            if isinstance(entry, dict | str):
+                self.dates_s["/".join([*above, names[-1]])] = date_s
             if isinstance(entry, _HardLink):
                 folder[names[-1]] = self._find_target(path, entry)
             elif not (isinstance(entry, dict) and isinstance(folder.get(names[-1]), dict)):
@@ -244,17 +302,9 @@ def _list_dev_files(changes: list[_DevChange]) -> set[str]:
     return paths
 
 
-def _parse_entry(entry: tarfile.TarInfo, file: LayerFile) -> ImageEntry | _HardLink:
-    if entry.isdir():
-        return {}
-    if entry.issym():
-        _require_short(entry.linkname.split("/"))
-        return entry.linkname
-    if entry.islnk():
-        return _HardLink("/".join(_split_path(entry.linkname)))
-    if not entry.isreg() or entry.issparse():
-        raise _path_error(entry.name, "is a device, a pipe or a sparse file")
-    return file
+def read_date_s(entry: tarfile.TarInfo) -> int:
+    """Return the entry's modification time, within the range that all file systems store."""
+    return int(min(max(0, entry.mtime), DATE_S_MAX))
 
 
 def _split_path(path: str) -> list[str]:

@@ -192,7 +192,7 @@ class ImageRoots:
         with contextlib.suppress(DiskFull):  # the real size is not known yet, and may still fit
             await self._cache.reserve(draft, CacheRecord(INLINE_UNPACKED_BYTES_MAX), "the image")
         room_bytes = min(INLINE_UNPACKED_BYTES_MAX, max(0, shutil.disk_usage(draft).free - SPARE_BYTES))
-        order = UnpackImage(task.module, room_bytes, task.is_pinned, task.version)
+        order = UnpackImage(task.module, room_bytes, task.is_pinned, task.version, task.processor)
         async with asyncio.timeout(UNPACKING_S):
             return await self._supervisors.ask(draft / ROOT, order, ImageUnpacked)
 
@@ -209,7 +209,8 @@ class ImageRoots:
             # the archive now takes space too
             await self._cache.reserve(draft, CacheRecord(image.disk_bytes), "the image")
             handles = JailHandles(inputs=archive.fileno())
-            order = UnpackImage(b"", image.disk_bytes, version=max(2, task.version), handles=handles)
+            version = max(2, task.version)
+            order = UnpackImage(b"", image.disk_bytes, version=version, processor=task.processor, handles=handles)
             async with asyncio.timeout(UNPACKING_S + (size_bytes + image.disk_bytes) / UNPACKED_BYTES_PER_MS / 1000):
                 return await self._supervisors.ask(draft / ROOT, order, ImageUnpacked)
 

@@ -46,6 +46,10 @@ class ContainerTask(Task, frozen=True, kw_only=True):
     is_pinned: bool = False  # whether the determinism shim makes the run repeatable
 
     @property
+    def processor(self) -> str:
+        return self.entry.partition(" ")[0]
+
+    @property
     def version(self) -> int:
         return entry_version(self.entry)
 

@@ -18,6 +18,7 @@ class UnpackImage(Frame, frozen=True):
     room_bytes: int
     is_pinned: bool = False  # prepare the image for the determinism shim
     version: int = 1  # the version of the job's entry, which decides what is added to the image's files
+    processor: str = ""  # the processor that the entry names, which selects the image from version 3 on
     handles: JailHandles = NO_HANDLES
 
 
