@@ -26,6 +26,7 @@ from quorate.api.memory_release import release_memory_regularly, share_one_heap
 from quorate.api.products import PLUGINS
 from quorate.crypto import ristretto
 from quorate.errors import OtherVersion, QuorateError
+from quorate.files.large_buffers import reuse_large_buffers
 from quorate.home.config import NodeConfig, load_config
 from quorate.home.processes import ENTRY, LastError, save_last_error
 from quorate.node.deployment.backup_store import BackupStore
@@ -112,6 +113,7 @@ def main(change: NodeChange | None = None) -> None:
     if not __debug__:
         sys.exit("quorate: a node cannot run with assertions disabled (-O)")
     share_one_heap()
+    reuse_large_buffers()
     try:
         config = load_config(Path(sys.argv[1]))
         code = _profiled(config) if os.environ.get("QUORATE_PROFILE") else uvloop.run(serve(config, change))

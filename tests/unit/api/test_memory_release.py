@@ -22,6 +22,20 @@ async def test_a_single_cycle_is_freed(monkeypatch):
     releasing.cancel()
 
 
+def test_freed_chunks_are_reused_without_page_faults():
+    program = """
+import resource
+from quorate.files.large_buffers import reuse_large_buffers
+reuse_large_buffers()
+for _ in range(3):
+    before = resource.getrusage(resource.RUSAGE_SELF).ru_minflt
+    chunks = [b"x" * (4 << 20) for _ in range(4)]
+    del chunks
+print(resource.getrusage(resource.RUSAGE_SELF).ru_minflt - before)
+"""
+    assert int(subprocess.run([sys.executable, "-c", program], capture_output=True, check=True).stdout) < 100
+
+
 def test_threads_share_one_heap():
     program = """
 import ctypes, threading

@@ -29,6 +29,7 @@ from quorate.crypto.digests import KEY_BYTES, blob_digest, digest
 from quorate.crypto.signing import Identity, RandomBytes
 from quorate.errors import BadSeal, DiskFull, NameTaken, NoNetwork, UnknownData, WorldError, WrongKey
 from quorate.execute.engine import BlockSource
+from quorate.files.large_buffers import reuse_large_buffers
 from quorate.model.job_parts.dataset import CHUNK_BYTES, DataOrder, DataSet
 from quorate.model.units import DIGEST_BYTES, Digest
 from quorate.model.users.grant import did_of
@@ -110,6 +111,7 @@ class DataSets:
         self, source: DataSource, name: str, fresh: bool, progress: DataProgress | None
     ) -> tuple[DataKeys, AddedData]:
         """Seal and upload a data set, and save its keys. The caller must hold the lock of the name."""
+        reuse_large_buffers()
         before = None
         with contextlib.suppress(UnknownData, WrongKey):
             before = self._keyring.data(name)

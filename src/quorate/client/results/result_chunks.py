@@ -20,6 +20,7 @@ from quorate.client.results.large_files import NodeSource
 from quorate.client.transport.api_client import ApiClient
 from quorate.crypto.data_sealing import DataCipher, derive_result_key
 from quorate.errors import BadSeal, Interrupted, NoNetwork, NotFinished
+from quorate.files.large_buffers import reuse_large_buffers
 from quorate.model.runs.large_files import LargeFiles
 from quorate.privacy.tier import JobKeys
 
@@ -38,6 +39,7 @@ def make_node_source(api: ApiClient, job: str, keys: JobKeys | None, listed: Lar
 def _read_chunks(
     connect: Callable[[], ApiClient], job: str, cipher: DataCipher, numbers: range, stop: Event
 ) -> Generator[bytes, None, None]:
+    reuse_large_buffers()
     loop = LoopThread()
     try:
         yield from loop.iterate(_stream_chunks(connect, job, cipher, numbers, stop))
