@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import nullcontext
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, nullcontext
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -95,6 +96,41 @@ async def test_chunks_are_made_in_order_while_one_is_stored_and_an_error_stops_b
         await room.data.put_each(use.digest, range(6), make)
     assert room.data.missing(use) == ([] if failing == "nothing" else [2, 3, 4, 5])
     assert all(room.data.chunks.read(use.digest, number, 0, 9) == bytes([number]) for number in stored)
+
+
+@pytest.mark.parametrize(
+    ("parallel_chunks", "expected"), [(0, (1, 2)), (3, (1, 2)), (12, (3, 3))], ids=["slow", "slowed", "fast"]
+)
+async def test_only_a_fast_link_gets_several_chunks_at_once(
+    room: Room, parallel_chunks: int, expected: tuple[int, int]
+) -> None:
+    use = DataUse(USES["a"].digest, 12 * CHUNK_BYTES)
+    room.data.chunks.bytes_max = stored_bytes(use.size_bytes)
+    await room.data.expect(use)
+    started: list[int] = []
+    making: set[int] = set()
+    places: list[None] = []
+    counts: list[tuple[int, int]] = []
+
+    @asynccontextmanager
+    async def reserve() -> AsyncIterator[None]:
+        places.append(None)
+        yield
+        places.pop()
+
+    async def make(number: int) -> bytes:
+        started.append(number)
+        making.add(number)
+        for _ in range(10):
+            await asyncio.sleep(0)
+        if number >= 6 or parallel_chunks == 12:
+            counts.append((len(making), len(places)))
+        making.remove(number)
+        return bytes([number])
+
+    await room.data.put_each(use.digest, range(12), make, reserve, lambda: len(started) < parallel_chunks)
+    assert (started, room.data.missing(use)) == (list(range(12)), [])
+    assert max(counts) == expected
 
 
 async def keep_new(room: Room, name: str, made: list[int], holder: bytes = b"job") -> None:

@@ -25,6 +25,7 @@ from quorate.errors import DiskFull, InvalidField, JobError, UnknownData, Unread
 from quorate.model.job_parts.dataset import CHUNK_BYTES, DataOrder, DataSet, stored_bytes
 from quorate.model.runs.workspace import NO_WORKSPACE
 from quorate.model.units import DIGEST_BYTES, Digest, Millis
+from quorate.node.transfers.bandwidth import Bandwidth
 
 pytestmark = pytest.mark.slow
 
@@ -194,6 +195,8 @@ def test_a_set_above_the_storage_of_all_offers_finds_nobody(file: Path) -> None:
 
 
 def test_a_cancel_ends_the_fetching(file: Path) -> None:
+    file.write_bytes(2 * CONTENT)  # After the first chunk, a fast link is asked for three at once.
+
     async def story(world: World) -> None:
         draft, begun = await added(world, file), asyncio.Event()
         counts, now = served(world, begun.set), asyncio.get_running_loop().time
@@ -203,7 +206,7 @@ def test_a_cancel_ends_the_fetching(file: Path) -> None:
         assert (await world.customers[0].cancel(job)).state == "cancelled"
         assert now() - began < 2
         await asyncio.sleep(10)
-        assert 2 not in counts
+        assert 4 not in counts
 
     play(story, providers=3)
 
@@ -222,6 +225,25 @@ def test_a_job_outlives_the_removal_of_its_set_and_a_restart_of_the_node(file: P
             await client.submit(draft)
         await asyncio.sleep(601)
         assert not node.disk.chunks.files
+
+    play(story, providers=3)
+
+
+@pytest.mark.parametrize("victim", ["node", "provider"])
+def test_a_job_survives_a_kill_while_its_providers_fetch(file: Path, victim: str) -> None:
+    async def story(world: World) -> None:
+        draft, member, has_begun = await added(world, file), providers(world)[0], asyncio.Event()
+        killed = world.nodes[0] if victim == "node" else member
+        served(world, lambda: member.disk.chunks.files and has_begun.set())
+        member.node.fetcher.line = Bandwidth(CHUNK_BYTES // 2)
+        job = await world.customers[0].submit(draft)
+        await has_begun.wait()
+        await killed.kill()
+        assert 0 < len(member.disk.chunks.files) < 3
+        await asyncio.sleep(8)
+        await killed.start()
+        assert await world.result(job) == RIGHT
+        assert (await world.customers[0].status(job)).agreed == 3
 
     play(story, providers=3)
 
@@ -256,6 +278,27 @@ def test_adding_goes_on_where_it_stopped(file: Path) -> None:
         assert (await client.add_data(file)).sent_bytes == 0
 
     play(story, providers=1)
+
+
+@pytest.mark.usefixtures("one_chunk_at_once")
+@pytest.mark.parametrize("victim", ["client", "node"])
+def test_an_upload_continues_after_a_kill(file: Path, victim: str) -> None:
+    async def story(world: World) -> None:
+        client, node, has_sent = world.customers[0], world.nodes[0], asyncio.Event()
+        adding = asyncio.ensure_future(client.add_data(file, progress=after_first_chunk("sending", has_sent.set)))
+        await has_sent.wait()
+        if victim == "node":
+            await node.kill()
+        adding.cancel()
+        await asyncio.gather(adding, return_exceptions=True)
+        if victim == "node":
+            await node.start()
+        kept_bytes = sum(map(len, node.disk.chunks.files.values()))
+        assert 0 < kept_bytes < STORED
+        assert (await client.add_data(file)).sent_bytes == STORED - kept_bytes
+        assert await run(world, reading(await client.data("trips"))) == RIGHT
+
+    play(story, providers=3)
 
 
 @pytest.mark.usefixtures("one_chunk_at_once")

@@ -200,6 +200,22 @@ def test_a_killed_node_fetches_only_what_it_lacks() -> None:
     run_story(story, providers=1)
 
 
+def test_a_provider_that_is_killed_while_it_sends_continues_after_its_restart() -> None:
+    async def story(world: World) -> None:
+        node, (member,), has_begun = world.nodes[0], list_members(world), asyncio.Event()
+        job = await finish_job_at_full_node(world, replicas=1)
+        member.disk.chunks.on_read = lambda number, part: number == 1 and has_begun.set()
+        node.disk.chunks.disk_bytes = 1 << 30
+        await has_begun.wait()
+        await member.kill()
+        await asyncio.sleep(60)
+        assert 0 < len(node.disk.chunks.files) < CHUNKS
+        await member.start()
+        assert await download(world, job) == CONTENT
+
+    run_story(story, providers=1)
+
+
 def test_an_upgraded_node_fetches_what_its_earlier_release_has_ignored() -> None:
     async def story(world: World) -> None:
         world.nodes[0].role.large_results.note_state = lambda state, turn: None

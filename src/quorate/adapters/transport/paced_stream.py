@@ -17,7 +17,9 @@ PIECE_BYTES = 60 * KIB
 """With its headers, a piece fits into one batch of Zenoh, so no hub waits in the middle of it."""
 FIRST_WINDOW_BYTES = 3 * PIECE_BYTES
 """The assignment of a small script fits into the first window, so it needs no further round trip."""
-WINDOW_BYTES_MAX = 2 * MIB
+WINDOW_BYTES_MAX = 8 * MIB
+"""This fills 1 Gbit/s at a round trip of 50 ms. The window grows only while the peer acknowledges it within
+`_QUICK_TICKS`, so a slow link never gets that much, and other messages do not wait longer behind it."""
 _PIECES_PER_ANSWER = 8
 _QUICK_TICKS = 2
 _SLOW_TICKS = 6

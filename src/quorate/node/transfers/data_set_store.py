@@ -295,31 +295,41 @@ class DataStore:
         numbers: Iterable[int],
         make: Callable[[int], Awaitable[bytes]],
         reserve: Callable[[], AbstractAsyncContextManager[None]] = nullcontext,
+        is_parallel: Callable[[], bool] = lambda: False,
     ) -> None:
-        """Call `make` for each chunk in turn, and store each chunk while the next is made. A chunk is in memory only
-        inside `reserve`. An error of `make` or `put` is raised after all work has stopped."""
+        """Call `make` for each chunk in turn, and store each chunk while the next is made. While `is_parallel` returns
+        true, three chunks are made at once. A chunk is in memory only inside `reserve`. An error of `make` or `put` is
+        raised after all work has stopped."""
         waiting = deque(numbers)
         making = asyncio.Lock()
+        has_advanced = asyncio.Event()
 
         async def put_next() -> None:
-            async with making:
-                if not waiting:
-                    return
-                number = waiting.popleft()
-                chunk = await make(number)
-            await self.put(data, number, chunk)
+            async with reserve():
+                async with nullcontext() if is_parallel() else making:
+                    if not waiting:
+                        return
+                    number = waiting.popleft()
+                    chunk = await make(number)
+                await self.put(data, number, chunk)
 
-        async def put_rest() -> Exception | None:
+        async def put_rest(may_work: Callable[[], bool]) -> Exception | None:
             try:
                 while waiting:
-                    async with reserve():
+                    if may_work():
                         await put_next()
-            except Exception as error:  # raised below, once the other task has ended too
+                        has_advanced.set()
+                    else:
+                        has_advanced.clear()
+                        await has_advanced.wait()
+            except Exception as error:  # raised below, once the other tasks have ended too
                 waiting.clear()
+                has_advanced.set()
                 return error
             return None
 
-        for error in await asyncio.gather(put_rest(), put_rest()):
+        # The third task reserves nothing while it is idle, so a slow peer occupies only two places.
+        for error in await asyncio.gather(put_rest(lambda: True), put_rest(lambda: True), put_rest(is_parallel)):
             if error is not None:
                 raise error
 

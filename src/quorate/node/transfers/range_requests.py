@@ -17,6 +17,9 @@ PLACES = 8
 DEPTH = PLACES // 2
 """The number of concurrent requests to a fast peer for one download, so that its link is never idle."""
 FAST_S = 2.0  # a peer is fast if its last full range took less than this
+VERY_FAST_S = FAST_S / 4
+"""Such a peer is still fast with three times as many requests. If many nodes share its link, their ranges take longer,
+and they request fewer again, which limits the peer's backlog."""
 PATIENCE_S_MIN, PATIENCE_S_MAX = 10.0, 40.0
 """The bounds of a request's timeout. With 50 ms each way and 1 % loss, TCP may need 6 s for one range."""
 PAUSE_S = 0.25
@@ -71,6 +74,9 @@ class PeerRanges:
 
     def depth(self, peer: NodeId) -> int:
         return DEPTH if self.took_s.get(peer, FAST_S) < FAST_S else 1
+
+    def is_very_fast(self, peer: NodeId) -> bool:
+        return self.took_s.get(peer, FAST_S) < VERY_FAST_S
 
     async def fetch(self, peer: NodeId, digest: Digest, offset: int, size: int) -> bytes | None:
         """Call `Transport.fetch` with a timeout that suits the peer, and record the duration."""

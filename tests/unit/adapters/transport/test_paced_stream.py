@@ -9,6 +9,7 @@ from tests.unit.adapters.transport.test_stream import Pair
 from quorate.adapters.transport import paced_stream, zenoh
 from quorate.adapters.transport.paced_stream import FIRST_WINDOW_BYTES, PIECE_BYTES, PacedStream
 from quorate.adapters.transport.reliable_stream import KEPT_BYTES_MAX, Stream
+from quorate.model.units import MIB
 
 
 class PacedPair(Pair):
@@ -60,6 +61,20 @@ def test_the_window_follows_the_speed_of_the_peer():
         pair.carry()
         counts.append(pair.count_pieces())
     assert (counts[:3], counts[-1]) == ([6, 12, 24], 13)
+
+
+@pytest.mark.parametrize(("ticks", "window_bytes"), [(0, 8 * MIB), (3, FIRST_WINDOW_BYTES)])
+def test_only_a_quick_peer_gets_a_window_that_fills_a_long_link(ticks, window_bytes):
+    pair = PacedPair()
+    for _ in range(28):
+        pair.one.send(bytes(MIB))
+    largest_bytes = 0
+    for _ in range(8):
+        for _ in range(ticks):
+            pair.one.tick()
+        pair.carry()
+        largest_bytes = max(largest_bytes, pair.one.kept_bytes)
+    assert window_bytes <= largest_bytes <= window_bytes + 2 * PIECE_BYTES
 
 
 def test_an_earlier_release_gets_whole_messages():

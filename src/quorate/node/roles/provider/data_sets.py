@@ -85,7 +85,8 @@ class MemberData:
                 await self._store.expect(wanted.use, self._caps.share_of(wanted.source))
                 missing = self._store.missing(wanted.use)
                 reserve = partial(self._places.of, wanted.source)
-                await self._store.put_each(data, missing, partial(self._intact_chunk, wanted), reserve)
+                make = partial(self._intact_chunk, wanted)
+                await self._store.put_each(data, missing, make, reserve, partial(self._needs_parallel_chunks, wanted))
                 return wanted._replace(is_new=len(missing) == len(wanted.chunks))
         except QuotaReached as error:
             raise DataUnavailable(error.message) from None
@@ -93,6 +94,10 @@ class MemberData:
             raise DataUnavailable(f"disk full: no room for a data set of {wanted.use.size_bytes:,} bytes") from None
         except WorldError:
             raise DataUnavailable("the provider's disk cannot store a data set") from None
+
+    def _needs_parallel_chunks(self, wanted: WantedSet) -> bool:
+        """Return whether the link would run empty between two chunks. A slow or capped link gets one at a time."""
+        return self._ranges.is_very_fast(wanted.source) and not (wanted.cap or self._fetcher.line)
 
     async def fetch_chunk(self, wanted: WantedSet, number: int) -> None:
         """Fetch, check and store one chunk of a set that the store expects. Also raise DiskFull and WorldError."""
