@@ -85,6 +85,10 @@ func (c *Client) known(ctx context.Context, name string) (known knownJob, _ erro
 	if job.Core.Proof.Method == "stark" {
 		return known, fault.PolicyRefused.In("proof", terms.NoVerifier).WithFix("open the result with quorate result, or in Python")
 	}
+	if job.Core.VotesOnFiles {
+		why := "the job votes only on named files, and this SDK cannot keep its unchecked output apart"
+		return known, fault.PolicyRefused.In("vote_on", "%s", why).WithFix("open the result with quorate result, or in Python")
+	}
 	if len(job.Core.Privacy) > 0 {
 		return known, fault.PolicyRefused.In("privacy", "this SDK opens no job on %v", job.Core.Privacy).WithFix("use Python")
 	}

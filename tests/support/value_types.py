@@ -329,7 +329,8 @@ def _of_declaration(made: dict[str, Any], place: str, full: bool) -> dict[str, A
 
 def _of_workspace(made: dict[str, Any], place: str, full: bool) -> dict[str, Any]:
     files = tuple(RunFile(f"notes/{at} é.txt", file.content) for at, file in enumerate(made["files"]))
-    return {"environment": ("LANG=C", "WORD=é") if full else (), "files": files}
+    patterns = ("out/*.bam", "**/é?") if full else ()
+    return {"environment": ("LANG=C", "WORD=é") if full else (), "files": files, "vote_on": patterns}
 
 
 def _of_tensor(made: dict[str, Any], place: str, full: bool) -> dict[str, Any]:

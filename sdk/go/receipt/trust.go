@@ -34,6 +34,7 @@ func (e *exam) checkTrust() {
 	lines := slices.Concat([]string{e.ledgerTrusted()}, e.sessionLines(), []string{tier.WhoSees}, splitLines(core.Split), []string{
 		counts.Replace(tier.Asked),
 		e.method.Trusted(e.Verdict.Reexecuted),
+		when(core.VotesOnFiles, carried("named_files")),
 	}, e.roots, []string{
 		tier.Dispute,
 		carried("operators"),

@@ -2105,7 +2105,8 @@ func (JobCopyNews) ValueNoun() string { return "job_copy_news" }
 // with a `cause` is a step of a clause's case. - Without `buy`, the job buys at the providers' posted prices. - If the
 // program is sealed, `sealed_modules` has the digests of the ciphertexts that replace the last entries of
 // `program.modules` (the program, then its dependencies). - With `scratch_bytes`, the files that the run writes are on
-// the provider's disk, and may take that many bytes. They then do not count as memory.
+// the provider's disk, and may take that many bytes. They then do not count as memory. - With `votes_on_files`, the
+// vote covers only the exit code and the files that the input's `vote_on` names.
 type JobCore struct {
 	Network           Digest        `json:"network"`
 	Requester         Digest        `json:"requester"`
@@ -2141,6 +2142,7 @@ type JobCore struct {
 	Nonce             Digest        `json:"nonce"`
 	SealedModules     []Digest      `json:"sealed_modules"`
 	ScratchBytes      int64         `json:"scratch_bytes"`
+	VotesOnFiles      bool          `json:"votes_on_files"`
 }
 
 func (JobCore) ValueNoun() string { return "job_core" }
@@ -2991,12 +2993,16 @@ type OutlookShown struct {
 func (OutlookShown) ValueNoun() string { return "outlook_shown" }
 
 // How the guest ended and what it wrote to standard output (or returned, in the pure profile). `files` are the new or
-// changed files in its working directory, sorted by path.
+// changed files in its working directory, sorted by path. If the job has patterns, `vote_on` repeats them, `files` has
+// only their matches, and `stdout` is empty. The status is `no_match` if the guest has succeeded, but has left no file
+// for the patterns in `unmatched`.
 type Output struct {
-	Status   string    `json:"status"`
-	ExitCode int64     `json:"exit_code"`
-	Stdout   []byte    `json:"stdout"`
-	Files    []RunFile `json:"files"`
+	Status    string    `json:"status"`
+	ExitCode  int64     `json:"exit_code"`
+	Stdout    []byte    `json:"stdout"`
+	Files     []RunFile `json:"files"`
+	VoteOn    []string  `json:"vote_on"`
+	Unmatched []string  `json:"unmatched"`
 }
 
 func (Output) ValueNoun() string { return "output" }
@@ -4723,6 +4729,17 @@ type TrialShown struct {
 
 func (TrialShown) ValueNoun() string { return "trial_shown" }
 
+// What a member sends in place of the log if the job votes on named files. No vote covers it. `files` are the other
+// new or changed files, sorted by path, and `omitted` names those for which there was no room.
+type UncheckedOutput struct {
+	Stdout  []byte     `json:"stdout"`
+	Stderr  []byte     `json:"stderr"`
+	Files   []RunFile  `json:"files"`
+	Omitted []DataFile `json:"omitted"`
+}
+
+func (UncheckedOutput) ValueNoun() string { return "unchecked_output" }
+
 // Transaction: the governors put `protocol` in force. `reports` must come from validators with more than two thirds of
 // the voting power; a sequencer needs none. The offers of the `absent` members are withdrawn, because those members
 // may return with a release that cannot honour them.
@@ -4957,12 +4974,14 @@ type WithdrawOffer struct {
 func (WithdrawOffer) ValueNoun() string { return "withdraw_offer" }
 
 // What all runs of a job share. `name` is the program's first argument; for a runtime it is the script's path.
-// `environment` has entries of the form NAME=value. The files of `data` appear beside `files`, and are read-only.
+// `environment` has entries of the form NAME=value. The files of `data` appear beside `files`, and are read-only. If
+// `vote_on` has patterns, the members vote only on the exit code and on the files that match one.
 type Workspace struct {
 	Name        string    `json:"name"`
 	Environment []string  `json:"environment"`
 	Files       []RunFile `json:"files"`
 	Data        []DataSet `json:"data"`
+	VoteOn      []string  `json:"vote_on"`
 }
 
 // The context that a wrapped key is bound to. `key` is the digest of the recipient's public key. `agreement` is the
@@ -5531,7 +5550,8 @@ type JobList struct {
 // they return. has_split_vote: Whether the providers of the latest round have revealed different results, and the lack
 // of a quorum is not due to providers that were away. wait: What the job waits for, and for about how long. It is None
 // unless a provider reports that it has no free slot, or too few are online. Providers report that from protocol 14
-// on.
+// on. votes_on_files: Whether the vote covers only the exit code and the files that the requester has named. The log,
+// the printed output and all other files are then one provider's, and unchecked.
 type JobView struct {
 	Job            string      `json:"job"`
 	State          string      `json:"state"`
@@ -5588,6 +5608,7 @@ type JobView struct {
 	Away           int64       `json:"away"`
 	HasSplitVote   bool        `json:"has_split_vote"`
 	Wait           *Wait       `json:"wait"`
+	VotesOnFiles   bool        `json:"votes_on_files"`
 }
 
 // Stake that is being withdrawn. It can be slashed until `due_ms`, and is free from then on.
@@ -6889,6 +6910,7 @@ var Nouns = map[string]func() Value{
 	"traffic_shown":       func() Value { return new(TrafficShown) },
 	"transfer":            func() Value { return new(TransferCredits) },
 	"trial_shown":         func() Value { return new(TrialShown) },
+	"unchecked_output":    func() Value { return new(UncheckedOutput) },
 	"upgrade":             func() Value { return new(Upgrade) },
 	"upgraded":            func() Value { return new(Upgraded) },
 	"upload_report":       func() Value { return new(UploadReport) },

@@ -52,7 +52,15 @@ from quorate.client.node_address import api_client_for
 from quorate.client.payments.money import VALID_MS, account_named, checked_amount, order_of
 from quorate.client.products import ProductNamespaces
 from quorate.client.records.draft_origin import Origin
-from quorate.client.results.result import Result, make_result, read_array, read_array_log, read_log, read_output
+from quorate.client.results.result import (
+    Result,
+    make_result,
+    read_array,
+    read_array_log,
+    read_log,
+    read_output,
+    read_unchecked,
+)
 from quorate.client.run_counts import RunCounter
 from quorate.client.submission.budget_fit import affordable, may_shrink
 from quorate.client.submission.network_runtimes import NetworkRuntimes
@@ -765,7 +773,10 @@ class Client(ProductNamespaces):
                 if view.agreed > 1 and not result.is_checked:
                     result.check_line = view.vote_line
                 return result
-            return make_result(found, output, keys, self.api)
+            whole = make_result(found, output, keys, self.api)
+            if output.vote_on:
+                whole.unchecked = await read_unchecked(found, keys, fetch, output)
+            return whole
         except errors.WorldError:
             raise
         except errors.QuorateError as error:
@@ -789,6 +800,8 @@ class Client(ProductNamespaces):
     async def logs(self, job: str) -> bytes:
         """Return what a finished job wrote to standard error. For an array, the logs of all runs are concatenated.
 
+        The log of a job with `vote_on` is one provider's, and unchecked.
+
         Args:
             job: The id of the job in hexadecimal, or a unique prefix of it.
         """
@@ -801,6 +814,9 @@ class Client(ProductNamespaces):
             job: The id of the job in hexadecimal, or a unique prefix of it.
         """
         view = await self.status(job)
+        # The voted output decides, so that a node cannot make the client skip the check of an ordinary log.
+        if view.votes_on_files and (unchecked := (await self._opened(view, ())).unchecked):
+            return (unchecked.log,)
         found = await self.api.ask(endpoints.result, JobName(view.job))
         keys = await self._keys(view)
         if keys and keys.job.parts:

@@ -190,6 +190,7 @@ class Draft:
             and then sets `shrunk`.
         slot_wait: Set if you left both the transfer timeout and the wait open. `timeouts.transfer_ms` then includes the
             default wait, which the client fits to the network and, from protocol 14 on, signs as `wait_ms`.
+        votes_on_files: Whether the vote covers only the exit code and the files that the input's patterns name.
     """
 
     program: Program
@@ -236,6 +237,7 @@ class Draft:
     hold: Literal["named", "usual", "shrunk"] = "named"
     request: RunRequest | None = field(default=None, repr=False, compare=False)
     slot_wait: SlotWait | None = field(default=None, repr=False)
+    votes_on_files: bool = False
 
     def __post_init__(self) -> None:
         self.require_protections()
@@ -380,6 +382,7 @@ class Draft:
         }
         if not self.local_files:  # earlier releases have stored fingerprints without this field
             del rest["local_files"]
+        del rest["votes_on_files"]  # they lack this field too, and the input has the patterns
         if rest.pop("is_placed") and self.usual_proof and "proof" in rest:
             rest["proof"] = self.usual_proof
         # Ignore editions with preloaded modules: they change between releases, and idempotency keys must still match.

@@ -40,6 +40,7 @@ from quorate.files.file_formatting import some
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.responses.views import JobView
 from quorate.model.runs.workspace import FILES_MAX
+from quorate.model.sentences.sentence_wording import SHOWN
 from quorate.model.serialization import json_form
 from quorate.receipt.verify import to_json
 from quorate.verify.methods import DEFAULT_FOR_ONE, choose_proof
@@ -342,8 +343,11 @@ async def _with_result(client: Client, shown: RunResult, view: JobView, url: str
     files = list_contents(result.files()) if result.ok else {}
     is_voted = view.proof != DEFAULT_FOR_ONE and view.agreed > 1  # as in the SDKs, a random rerun is not a vote
     output = None
-    with suppress(UnicodeDecodeError):
-        output = result.decrypt().decode()
+    if result.unchecked:
+        warnings.append(SHOWN["named_files"])
+    else:
+        with suppress(UnicodeDecodeError):
+            output = result.decrypt().decode()
     return msgspec.structs.replace(
         shown,
         ok=result.ok,

@@ -34,6 +34,7 @@ from quorate.errors import (
     UserError,
     WrongResult,
 )
+from quorate.files.file_formatting import some
 from quorate.model.claim import Vote
 from quorate.model.contracts.contract_call import CALL_OUTCOME, CallOutcome
 from quorate.model.responses.views import JobView
@@ -66,6 +67,7 @@ class OpenedJob:
 
     `lacked` has the files that a script did not find, and `wrong` the operators whose shares were inconsistent.
     `check_line` and `is_wrong` report the local check of a model's result. `proved` is the verified proof's statement.
+    If only named files were voted on, the job `is_partly_unchecked`: its output, its log and its `other_files`.
     """
 
     output: Preview | None = None
@@ -81,6 +83,8 @@ class OpenedJob:
     check_line: str = ""
     is_wrong: bool = False
     proved: str = ""
+    is_partly_unchecked: bool = False
+    other_files: str = ""
     vote: Vote | None = None
     result_fault: str = ""
     report: ReceiptCheck | None = None
@@ -127,6 +131,9 @@ async def checked(client: Client, job: str, vote: Vote | None = None) -> Receipt
 async def _open_result(client: Client, job: JobView, found: OpenedJob) -> None:
     result = await client.result(job.job)
     found.output = excerpt(await asyncio.to_thread(output_of, job, result))
+    if unchecked := result.unchecked:
+        found.is_partly_unchecked = True
+        found.other_files = some(sorted([*unchecked.files, *unchecked.omitted]), FILES_MAX)
     found.vote, found.wrong = result.outcome.accepted, result.wrong
     found.proved = format_statement(result.proved) if result.proved else ""
     found.check_line = result.check_line if isinstance(result, ModelResult) else ""
@@ -169,6 +176,8 @@ def output_of(job: JobView, result: Result) -> bytes:
         return "".join(f"{line}\n" for line in value_lines(plain_value(result.value()))).encode()
     if job.output_media == CALL_OUTCOME and result.ok:
         return "".join(f"{one}\n" for one in result.call().results).encode()
+    if result.unchecked:
+        return result.unchecked.output
     if job.elements > 1:
         return b"".join(run.written.removesuffix(b"\n") + b"\n" for run in result.elements())
     return _runs(result)[0].written if isinstance(result, ModelResult) else result.decrypt()

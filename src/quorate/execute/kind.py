@@ -70,6 +70,8 @@ def guest_of(core: JobCore, plaintext: bytes, modules: tuple[Module, ...], blobs
             field="items",
             limit=limit,
         )
+    if bool(guest.workspace.vote_on) != core.votes_on_files:  # or the receipt would misstate what the vote covered
+        raise MalformedBytes("the job and its input differ on whether the vote is on named files", field="vote_on")
     return guest
 
 
@@ -86,6 +88,8 @@ class ProgramKind:
     """Whether such programs can read data sets."""
     copies_data = False
     """Whether its engine reads all of a data set before the run."""
+    allows_named_votes = False
+    """Whether a job can limit the vote to the files that it names."""
     has_wheels = False
     """Whether the program's bytes are a `WheelLock`."""
     runs_in_enclave = False
@@ -126,6 +130,15 @@ class ProgramKind:
     def require_options(self, core: JobCore) -> None:
         """Raise a UserError for an option that this kind cannot honour, regardless of the limits."""
         return
+
+    def require_vote_scope(self, core: JobCore) -> None:
+        """Raise ContradictoryOptions if the job limits the vote to named files, but cannot."""
+        if core.votes_on_files and (core.is_array or not self.allows_named_votes):
+            raise ContradictoryOptions(
+                "only a single run of a container or of a native script can be voted on by its files",
+                field="vote_on",
+                fix=Fix("omit ", Options("vote_on")),
+            )
 
     def is_repeatable(self, program: Program) -> bool:
         """Return whether honest members get the same result, so that they can vote."""
@@ -207,6 +220,7 @@ class ProgramKind:
 
     def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
         """Build the task for a worker: one run, or a batch with all elements of an array."""
+        self.require_vote_scope(core)  # do not rely on the requester's node to have checked
         program, *dependencies = guest.modules
         task = Task(
             id=key,

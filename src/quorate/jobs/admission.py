@@ -208,6 +208,7 @@ def require_compatible_options(core: JobCore) -> None:
     _check_purchase_mode(core)
     _require_jury_for_bond(core)
     kind.require_options(core)
+    kind.require_vote_scope(core)
     if method_of(core.proof).is_checked_by_owner and (core.privacy or not kind.compared(core.program)):
         why = f"has privacy {','.join(core.privacy)}" if core.privacy else f"is a {kind.word} that {kind.differs}"
         fix = "choose another proof method with --proof" if core.privacy else kind.instead_of_votes

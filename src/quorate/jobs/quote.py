@@ -385,6 +385,7 @@ def _list_caveats(core: JobCore) -> tuple[str, ...]:
         TLS,
         *tier.words.caveats,
         *list_kind_caveats(core, SHOWN),
+        SHOWN["named_files"] if core.votes_on_files else "",
     )
 
 

@@ -20,6 +20,7 @@ from quorate.model.job_parts.model_split import SplitTerms
 from quorate.model.job_parts.resources import PLAIN, Resources
 from quorate.model.program import DEPENDENCIES_MAX, Program
 from quorate.model.protocols import Since
+from quorate.model.runs.vote_patterns import NAMED_VOTE_PROTOCOL
 from quorate.model.serialization.codec import Part, Value
 from quorate.model.units import (
     LOG_BYTES_MAX,
@@ -129,6 +130,7 @@ class JobCore(Value, frozen=True, tag="job_core"):
       `program.modules` (the program, then its dependencies).
     - With `scratch_bytes`, the files that the run writes are on the provider's disk, and may take that many bytes. They
       then do not count as memory.
+    - With `votes_on_files`, the vote covers only the exit code and the files that the input's `vote_on` names.
     """
 
     network: Hash
@@ -165,6 +167,7 @@ class JobCore(Value, frozen=True, tag="job_core"):
     nonce: Bytes32
     sealed_modules: Annotated[tuple[Hash, ...], msgspec.Meta(max_length=1 + DEPENDENCIES_MAX), Since(12)] = ()
     scratch_bytes: Annotated[Count, Since(14)] = 0
+    votes_on_files: Annotated[bool, Since(NAMED_VOTE_PROTOCOL)] = False
 
     def __post_init__(self) -> None:
         """A media type is empty, or `type/subtype` in lower case. `privacy` is a sorted set. A private job has

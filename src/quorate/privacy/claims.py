@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from quorate.crypto.digests import blob_digest
 from quorate.execute.engine import Execution
+from quorate.execute.named_votes import DividedExecution
 from quorate.model.claim import BY_PROCESSOR_TIME, ClaimBody, Vote
 from quorate.model.runs.output import ArrayLog, ArrayOutcome, ElementOutcome, Log, Output
+from quorate.model.runs.trap import NO_MATCH
 from quorate.model.runs.workspace import files_bytes
 from quorate.model.serialization.codec import encode
 from quorate.model.units import Digest, Fuel
@@ -40,7 +44,16 @@ def plain_outcome(execution: Execution) -> tuple[bytes, bytes]:
     output = Output(
         status=str(execution.status), exit_code=execution.exit_code, stdout=execution.output, files=execution.files
     )
+    if isinstance(execution, DividedExecution):
+        status = NO_MATCH if execution.unmatched else output.status
+        output = replace(output, status=status, vote_on=execution.vote_on, unmatched=execution.unmatched)
     return encode(output), encode(Log(stderr=execution.log))
+
+
+def encode_unchecked(execution: Execution) -> bytes:
+    """Return what a member sends in place of the log if the vote is on named files, or else empty bytes. The claim has
+    its digest, but the vote has the tag of an empty log."""
+    return encode(execution.unchecked) if isinstance(execution, DividedExecution) else b""
 
 
 def claim(

@@ -103,6 +103,7 @@ def list_trust_assumptions(parsed: ParsedReceipt, wording: Wording) -> tuple[str
             asked=len(parsed.asked), drawn=len(parsed.offers)
         ),
         method.trusted(parsed.receipt.verdict, wording),
+        wording["named_files"] if core.votes_on_files else "",
         *describe_enclave_roots(parsed, wording),
         wording.get(f"proof.{terms.proof.method}.penalty", method.penalty)
         or wording.get(f"tier.{tier.name}.dispute", tier.words.dispute),

@@ -48,6 +48,9 @@ class RunRequest:
     """Files that are sent only if `arguments` go to the entry point, because the first of them is then no program."""
     repeatable: bool = False
     """Whether the user declares that every run of the container writes the same bytes, so that providers can vote."""
+    vote_on: Sequence[str] = ()
+    """For a container or a native script: patterns of the files that providers vote on, with the exit code. All other
+    output then comes from one provider, and is unchecked. For a container, this implies `repeatable`."""
     one_in: int | None = None
     """For a model: the client reruns one in this many jobs as a spot check."""
     public: bool = False

@@ -190,6 +190,8 @@ class Jobs:
         called = state.value.core.call is not None  # whose outcome depends on more than the input
         if state.value.core.buy and verdict.vote.status == "stopped":
             return
+        if state.value.core.votes_on_files:
+            return  # `World._open` reads its files
         if given is not None and proof.method == "stark":
             is_right = verdict.vote.status == "proof_too_long" or verdict.vote.tag == applied_tag(state.value, given)
             must(is_right, "a proved result is right, whoever proves it")

@@ -46,6 +46,10 @@ def ending(given: bytes) -> RunStatus:
     return ENDINGS.get(given.split(b" ", 1)[0], RunStatus.SUCCESS)
 
 
+NAMED_FILE_CONTENT = b"42"
+"""What an honest run writes into each file that a job votes on."""
+
+
 def output(given: bytes) -> bytes:
     """What an honest run writes."""
     return given[::-1]

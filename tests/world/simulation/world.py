@@ -30,7 +30,7 @@ from tests.world.simulation.clock import Life, VirtualLoop
 from tests.world.simulation.computers import Computer
 from tests.world.simulation.customers import customer, virtual_time
 from tests.world.simulation.genesis import FOUNDER
-from tests.world.simulation.guests import PROGRAM, output
+from tests.world.simulation.guests import NAMED_FILE_CONTENT, PROGRAM, output
 from tests.world.simulation.randomness import seeded_libraries
 from tests.world.simulation.storm import Storm
 from tests.world.simulation.town import Cast, Town
@@ -277,9 +277,15 @@ class World:
 
     async def _open(self, state: JobState, draft: Draft) -> None:
         """Only its customer can tell whether the result of a private job is right."""
-        if draft.private and not state.value.parts and state.accepted and state.value.core.node not in self._liars:
+        is_opened = draft.private or draft.votes_on_files
+        if is_opened and not state.value.parts and state.accepted and state.value.core.node not in self._liars:
             place = self.town.nodes.index(self._names[state.value.core.node])
-            if await self.result(state.job_id.hex(), place) != output(draft.input):
+            if draft.votes_on_files:
+                files = (await self.customers[place].wait(state.job_id.hex())).files()
+                is_right = set(files.values()) == {NAMED_FILE_CONTENT}
+            else:
+                is_right = await self.result(state.job_id.hex(), place) == output(draft.input)
+            if not is_right:
                 self.jobs.found_wrong(state)
 
     def unfinished(self) -> list[str]:

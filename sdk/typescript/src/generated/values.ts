@@ -2342,7 +2342,8 @@ export interface JobCopyNews {
  * with a `cause` is a step of a clause's case. - Without `buy`, the job buys at the providers' posted prices. - If the
  * program is sealed, `sealed_modules` has the digests of the ciphertexts that replace the last entries of
  * `program.modules` (the program, then its dependencies). - With `scratch_bytes`, the files that the run writes are on
- * the provider's disk, and may take that many bytes. They then do not count as memory.
+ * the provider's disk, and may take that many bytes. They then do not count as memory. - With `votes_on_files`, the
+ * vote covers only the exit code and the files that the input's `vote_on` names.
  */
 export interface JobCore {
   readonly type: "job_core";
@@ -2380,6 +2381,7 @@ export interface JobCore {
   readonly nonce: Uint8Array;
   readonly sealed_modules?: ReadonlyArray<Uint8Array>;
   readonly scratch_bytes?: bigint;
+  readonly votes_on_files?: boolean;
 }
 
 /**
@@ -3326,7 +3328,9 @@ export interface OutlookShown {
 
 /**
  * How the guest ended and what it wrote to standard output (or returned, in the pure profile). `files` are the new or
- * changed files in its working directory, sorted by path.
+ * changed files in its working directory, sorted by path. If the job has patterns, `vote_on` repeats them, `files` has
+ * only their matches, and `stdout` is empty. The status is `no_match` if the guest has succeeded, but has left no file
+ * for the patterns in `unmatched`.
  */
 export interface Output {
   readonly type: "output";
@@ -3334,6 +3338,8 @@ export interface Output {
   readonly exit_code: number;
   readonly stdout: Uint8Array;
   readonly files: ReadonlyArray<RunFile>;
+  readonly vote_on?: ReadonlyArray<string>;
+  readonly unmatched?: ReadonlyArray<string>;
 }
 
 /**
@@ -5262,6 +5268,18 @@ export interface TrialShown {
 }
 
 /**
+ * What a member sends in place of the log if the job votes on named files. No vote covers it. `files` are the other
+ * new or changed files, sorted by path, and `omitted` names those for which there was no room.
+ */
+export interface UncheckedOutput {
+  readonly type: "unchecked_output";
+  readonly stdout: Uint8Array;
+  readonly stderr: Uint8Array;
+  readonly files: ReadonlyArray<RunFile>;
+  readonly omitted: ReadonlyArray<DataFile>;
+}
+
+/**
  * Transaction: the governors put `protocol` in force. `reports` must come from validators with more than two thirds of
  * the voting power; a sequencer needs none. The offers of the `absent` members are withdrawn, because those members
  * may return with a release that cannot honour them.
@@ -5525,13 +5543,15 @@ export interface WithdrawOffer {
 
 /**
  * What all runs of a job share. `name` is the program's first argument; for a runtime it is the script's path.
- * `environment` has entries of the form NAME=value. The files of `data` appear beside `files`, and are read-only.
+ * `environment` has entries of the form NAME=value. The files of `data` appear beside `files`, and are read-only. If
+ * `vote_on` has patterns, the members vote only on the exit code and on the files that match one.
  */
 export interface Workspace {
   readonly name: string;
   readonly environment: ReadonlyArray<string>;
   readonly files: ReadonlyArray<RunFile>;
   readonly data: ReadonlyArray<DataSet>;
+  readonly vote_on?: ReadonlyArray<string>;
 }
 
 /**
@@ -6202,7 +6222,8 @@ export interface JobList {
  * they return. has_split_vote: Whether the providers of the latest round have revealed different results, and the lack
  * of a quorum is not due to providers that were away. wait: What the job waits for, and for about how long. It is None
  * unless a provider reports that it has no free slot, or too few are online. Providers report that from protocol 14
- * on.
+ * on. votes_on_files: Whether the vote covers only the exit code and the files that the requester has named. The log,
+ * the printed output and all other files are then one provider's, and unchecked.
  */
 export interface JobView {
   readonly job: string;
@@ -6260,6 +6281,7 @@ export interface JobView {
   readonly away: number;
   readonly has_split_vote: boolean;
   readonly wait: Wait | null;
+  readonly votes_on_files: boolean;
 }
 
 /**
@@ -7737,6 +7759,7 @@ export interface Nouns {
   traffic_shown: TrafficShown;
   transfer: TransferCredits;
   trial_shown: TrialShown;
+  unchecked_output: UncheckedOutput;
   upgrade: Upgrade;
   upgraded: Upgraded;
   upload_report: UploadReport;

@@ -49,6 +49,7 @@ export const WORDS = {
   "tls": "Connections between nodes use classical TLS 1.3. Only signed and sealed messages are protected against quantum computers.",
   "contract": "Only the ledger says that the call ran on the latest state of the contract, that no other call was settled first, and which epoch and balances the contract saw. The contract's state is public.",
   "runtime": "The runtime {entry} ({digest}) computes as it should. All members ran the same one.",
+  "named_files": "A vote or check of this job covers only the exit code, the files that the requester named, and a script's record of what it looked for. The log, the printed output and all other files are one provider's, and unchecked.",
   "sealed_program": "The compiled program or model is sealed: only those who can read the input can read and keep it. Its digest and size are public, so anybody who has or guesses the exact file can recognise it.",
   "unsealed_model": "The program is a model. It is not sealed: your node and the providers that are asked can keep its weights.",
   "keeper": "The requester's node made this receipt. It may have left out acknowledgements, the last members that it asked in vain, and openings that it received. Members without an opening look silent.",

@@ -49,6 +49,7 @@ function trustList(exam: Exam): string[] {
     ...splitLines(core),
     filled(tier.asked, { asked: exam.asked().length, drawn: exam.offers().length }),
     methodOf(proof).trusted(exam.receipt.verdict),
+    core.votes_on_files ? SAID.named_files : "",
     ...trustedRoots(exam),
     tier.dispute,
     SAID.operators,

@@ -23,7 +23,7 @@ from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, Fitted
 from quorate.client.drafting.input_sources import is_contract
 from quorate.client.drafting.request_to_job import builder_of, is_function, is_model
 from quorate.client.each.file_drafts import EachFile, FileDrafts, find_files
-from quorate.client.each.file_results import Ending, FileResults, open_results
+from quorate.client.each.file_results import UNCHECKED_FOLDER, Ending, FileResults, open_results
 from quorate.client.each.file_runs import FileRuns
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
@@ -127,11 +127,13 @@ def _report(
     endings = dict(sorted(results.endings.items()))
     failed = {drafts.files[place].name: ending for place, ending in endings.items() if ending.error}
     error = next((ending.error for ending in failed.values()), None)
+    unchecked = str((where.folder or Path()) / UNCHECKED_FOLDER)
     if output.json:
         elements = [_describe(file, endings.get(place), where) for place, file in enumerate(drafts.files)]
         spent = {"elapsed_ms": elapsed_ms, "paid_micro": runs.paid_micro, "paid_before_micro": results.earlier_micro}
+        rest = {"unchecked": {"directory": unchecked, "notes": results.notes}} if drafts.template.votes_on_files else {}
         state = "failed" if failed else "completed"
-        render.say_json({"state": state, "elements": elements, "files": saved_as_data(results.saved), **spent})
+        render.say_json({"state": state, "elements": elements, "files": saved_as_data(results.saved), **spent} | rest)
     else:
         _note_other_results(drafts, (where.folder or Path()) / ELEMENTS_FOLDER)
         parts = [f"{len(drafts.files) - len(failed):,} of {render.plural(len(drafts.files), 'file')}"]
@@ -140,6 +142,11 @@ def _report(
         if results.removed_count:
             parts.append(f"removed {render.plural(results.removed_count, 'earlier result')} of failed runs")
         parts += _describe_cost(drafts, results, runs, elapsed_ms)
+        if drafts.template.votes_on_files:
+            parts.append(f"the logs, the printed output and other files are unchecked, in {unchecked}/")
+        if results.notes:
+            more = f" (and {len(results.notes) - 1:,} more such notes; --json has all)" if results.notes[1:] else ""
+            render.note_field("note", results.notes[0] + more)
         render.note_field("done", "; ".join((*parts, *run_summary.files_parts(results.saved, "adding"))))
     if error:
         error.message = f"for {next(iter(failed))}, {error.message}"

@@ -209,6 +209,7 @@ def request_of(options: JobOptions, words: Sequence[str], purpose: Purpose = "jo
         use_entrypoint=options.use_entrypoint,
         entrypoint_files=() if options.file else _named_by_command(options, ["", *arguments[:1]]),
         repeatable=options.repeatable,
+        vote_on=options.vote_on,
         one_in=options.one_in,
         public=options.public,
         anonymous=options.anonymous,

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 LINE_BYTES_MAX = 4 * KIB
 """An incomplete line is printed as soon as it reaches this length."""
 NOT_AGREED = "as one provider reports it; not agreed yet"
+UNCHECKED = "as one provider reports it; unchecked"
 _CONTROLS = re.compile(rf"{CONTROLS}|[\u202a-\u202e\u2066-\u2069]")  # also the bidirectional text controls
 
 
@@ -48,6 +49,9 @@ class _PrintedStream:
         self.position = 0
         self.pieces: list[tuple[slice, bytes]] = []
         self.last = self.unended = b""
+
+    def is_start_of(self, whole: bytes) -> bool:
+        return all(blake2b(whole[place]).digest() == digest for place, digest in self.pieces)
 
     def lines(self, text: LiveText) -> bytes:
         if text.skipped:
@@ -92,12 +96,22 @@ class LiveLog:
         if data:
             self._say(sanitize_output(data))
 
+    def rest_unchecked(self, name: StreamName, final: bytes) -> bytes:
+        """Return the unprinted part of a stream that no vote covers, after a line that says so. The live text may have
+        come from another provider, so a difference is no lie; all of the stream is then returned."""
+        stream = self._streams.get(name)
+        if stream and stream.is_start_of(final):
+            final = final[stream.position :]
+        if final:
+            render.note_field("log" if name == "stderr" else "output", UNCHECKED)
+        return sanitize_output(final).encode()
+
     def rest(self, name: StreamName, agreed: bytes) -> bytes:
         """Return the unprinted part of the agreed stream. If the live text differed, warn and return all of it."""
         stream = self._streams.get(name)
         if stream is None or not stream.pieces:
             return agreed
-        if all(blake2b(agreed[place]).digest() == digest for place, digest in stream.pieces):
+        if stream.is_start_of(agreed):
             return agreed[stream.position :]
         if name == "stderr" and len(agreed) >= LOG_BYTES_MAX:  # the agreed log is truncated, so offsets differ
             render.note_field("note", f"the providers vote on only {render.size(LOG_BYTES_MAX)} of a log")

@@ -10,7 +10,7 @@ from quorate import errors
 from quorate.api.error_codes import exit_code
 from quorate.cli.hosts.tickets import find_ticket
 from quorate.cli.jobs.job_ids import JobArgument, OfPrivacy, job_named, with_sender
-from quorate.cli.jobs.live_log import LiveLog, sanitize_output
+from quorate.cli.jobs.live_log import UNCHECKED, LiveLog, sanitize_output
 from quorate.cli.jobs.progress import ending
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import JOB_END_ERRORS, LOOKUP_ERRORS, SYSTEM_ERRORS, epilogue
@@ -62,8 +62,11 @@ def logs(
             return _print_log_so_far(view, seen, output)
         logs = await client.element_logs(view.job)
         warn_if_refuted(view)
+        if view.votes_on_files and not output.json:
+            render.note_field("log", UNCHECKED)
         if output.json:
-            render.say_json({"job": view.job, **_logs(logs), **build_refutation_field(view.refuted_by)})
+            marks = {"unchecked": True} if view.votes_on_files else {}
+            render.say_json({"job": view.job, **_logs(logs), **marks, **build_refutation_field(view.refuted_by)})
         elif not any(logs):
             render.note("the program wrote nothing to standard error")
         for place, data in enumerate(() if output.json else logs):
@@ -122,6 +125,8 @@ async def _print_agreed(client: Client, view: JobView, log: LiveLog, output: Out
 
     parts = (await client.result(view.job)).elements()
     agreed: dict[StreamName, bytes] = {"stdout": stdout_of(parts), "stderr": await client.logs(view.job)}
+    if unchecked := parts[0].unchecked:
+        agreed["stdout"] = unchecked.output
     origin = client.origin_of(view.job)
     error = (
         find_run_error(view, client.genesis.caps.limits, parts, agreed["stderr"], origin)
@@ -131,10 +136,10 @@ async def _print_agreed(client: Client, view: JobView, log: LiveLog, output: Out
     if output.json:
         texts = {name: data.decode(errors="replace") for name, data in agreed.items()}
         refutation = build_refutation_field(view.refuted_by)
-        render.say_json_line({"job": view.job, "agreed": True, **texts, **refutation})
+        render.say_json_line({"job": view.job, "agreed": not unchecked, **texts, **refutation})
         return error
     for name, data in agreed.items():
-        if rest := log.rest(name, data):
+        if rest := (log.rest_unchecked if unchecked else log.rest)(name, data):
             render.say(sanitize_output(rest))
     if not view.program_failed:
         render.note_field("done", f"in {render.duration(view.elapsed_ms)}; {view.vote_line}")

@@ -27,6 +27,7 @@ from quorate.client.models.split_results import SplitResult
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.large_files import FileContent, LargeContent, NodeSource, list_contents
 from quorate.client.results.result_files import SavedFile, save_files
+from quorate.client.results.unchecked_saving import SavedUnchecked, keep_unchecked
 from quorate.client.user_text.user_warnings import build_refutation_field
 from quorate.model.contracts.contract_call import CALL_OUTCOME
 from quorate.model.job_parts.media_types import NPY, WAV
@@ -147,6 +148,10 @@ async def write_result(
     # Save the files before printing, because a reader such as `head` may close the pipe and end this command.
     notes = record.notes()  # take them before saving, or saved files would look like missing inputs
     saved = await save_with_progress(files_of(parts), partial(where.save_files, record, parts), json=output.json)
+    rest = keep_unchecked(found.unchecked, where.folder, f"unchecked-{found.job[:8]}") if found.unchecked else None
+    if rest:
+        facts |= {"unchecked": rest.as_data()}
+        notes += rest.list_notes()
     if where.stdout is not None:
         write_whole(where.stdout, plaintext, secret=True)
     if output.json:
@@ -160,7 +165,7 @@ async def write_result(
         return ended(error, parts, where, output)
     if where.stdout is not None:
         render.note_field("wrote", f"{where.stdout}, {render.file_size(len(plaintext))}")
-    else:
+    elif not rest:
         require_no_terminal(view.output_media if plaintext else "")
         render.say_bytes(
             live.rest("stdout", plaintext) if live else plaintext,
@@ -168,21 +173,22 @@ async def write_result(
         )
     if where.folder is not None and not saved and error is None:
         render.note_field("note", "the program created no file for --out; > FILE saves its standard output")
-    _print_summary(found, view, notes, saved, ran=ran, has_failed=error is not None)
+    for line in notes:
+        render.note_field("note", line)
+    _print_summary(found, view, saved, rest, ran=ran, has_failed=error is not None)
     _note_call(client, view, parts)
     return ended(error, parts, where, output)
 
 
 def _print_summary(
-    found: Result, view: JobView, notes: Sequence[str], saved: list[SavedFile], *, ran: bool, has_failed: bool
+    found: Result, view: JobView, saved: list[SavedFile], rest: SavedUnchecked | None, *, ran: bool, has_failed: bool
 ) -> None:
-    for line in notes:
-        render.note_field("note", line)
+    unchecked = rest.describe() if rest else ""
     _note_privacy(found)
     if ran and not has_failed:
-        render.note_field("done", run_summary.end_line(view, saved, found.check_line))
-    elif saved:
-        render.note_field("saved", "; ".join(run_summary.files_parts(saved)))
+        render.note_field("done", run_summary.end_line(view, saved, found.check_line, unchecked))
+    elif saved or unchecked:
+        render.note_field("saved", "; ".join(filter(None, (*run_summary.files_parts(saved), unchecked))))
     if found.check_line and not ran and not has_failed:
         render.note_field("result", found.check_line)
 
@@ -296,6 +302,8 @@ def saved_as_data(saved: list[SavedFile]) -> list[dict[str, str]]:
 
 
 def _output(part: Element) -> dict[str, str | None]:
+    if part.unchecked:  # the output is not agreed, and is not empty either
+        return {"output": None, "output_base64": None}
     try:
         text = part.written.decode()
     except UnicodeDecodeError:

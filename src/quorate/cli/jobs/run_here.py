@@ -39,6 +39,7 @@ from quorate.client.local.run_errors import error_of
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
 from quorate.client.results.result_files import SavedFile
+from quorate.client.results.unchecked_saving import keep_unchecked
 from quorate.errors import DiskFull, InvalidField, JobFailed, ReplaceFix, UnsentFiles, UserError, WorldError
 from quorate.execute.engine import Glimpse
 from quorate.execute.kinds import is_revised, kind_of
@@ -102,9 +103,8 @@ def run_with_live_output(
 
 
 def passing_on(draft: Draft, where: Destination) -> OutputStreamer:
-    return OutputStreamer(
-        with_output=where.stdout is None and draft.model is None and draft.output_media != CALL_OUTCOME
-    )
+    is_plain = draft.model is None and draft.output_media != CALL_OUTCOME and not draft.votes_on_files
+    return OutputStreamer(with_output=where.stdout is None and is_plain)
 
 
 @foreground.interrupt_on_termination()
@@ -214,6 +214,10 @@ def deliver_local_run(
         # Publish before saving: a result may overwrite a large input, and the bundle needs its original content.
         publish = _publish_early(publish)
     saved = _save(parts, where, record) if where.saves_files else []
+    if parts[0].unchecked:
+        rest = keep_unchecked(parts[0].unchecked, where.folder, "unchecked-here")
+        facts |= {"unchecked": rest.as_data()}
+        notes += filter(None, (rest.describe(), *rest.list_notes()))
     if where.stdout is not None:
         write_whole(where.stdout, stdout_of(parts), secret=True)
     if output.json:

@@ -231,20 +231,21 @@ def _some(names: Sequence[str]) -> str:
     return f"{', '.join(names[: NAMES_MAX - 1])} and {len(names) - NAMES_MAX + 1:,} more"
 
 
-def end_line(view: JobView, saved: Sequence[SavedFile], check_line: str = "") -> str:
-    """Return the summary line of a job that has a result: time, vote, price and files."""
+def end_line(view: JobView, saved: Sequence[SavedFile], check_line: str = "", unchecked: str = "") -> str:
+    """Return the summary line of a job that has a result: time, vote, price, files, and what is `unchecked`."""
     method = method_named(view.proof)
+    rest = (unchecked,) if unchecked else ()
     if not method.is_bought:
-        return "; ".join((done_here(view.elapsed_ms), *files_parts(saved)))
+        return "; ".join((done_here(view.elapsed_ms), *files_parts(saved), *rest))
     attested = "SIMULATED attestation" if tier_in_view(view.privacy).simulated else f"attestation ({UNTESTED})"
     alone = check_line or (attested if method.needs_enclave else "unchecked")
-    vote = view.vote_line if view.agreed > 1 else f"1 provider, {alone}"
+    vote = view.describe_vote(_some([file.path for file in saved])) if view.agreed > 1 else f"1 provider, {alone}"
     paid = in_credits(view.paid_micro, rough=True) if view.settled else "not paid yet"
     if method.is_checked_by_owner:
         spent = f"in {render.duration(view.elapsed_ms)}, at {view.operator}, {paid}"
-        return "; ".join(filter(None, (spent, check_line, *files_parts(saved))))
+        return "; ".join(filter(None, (spent, check_line, *files_parts(saved), *rest)))
     where = f", at {view.operator}" if view.agreed == 1 and view.operator else ""
-    return "; ".join((f"in {render.duration(view.elapsed_ms)}{where}", vote, paid, *files_parts(saved)))
+    return "; ".join((f"in {render.duration(view.elapsed_ms)}{where}", vote, *rest, paid, *files_parts(saved)))
 
 
 def done_here(elapsed_ms: float) -> str:

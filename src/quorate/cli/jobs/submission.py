@@ -151,7 +151,8 @@ async def finished(client: Client, job: str, output: OutputOptions, shown: Progr
     its error.
     """
     view = await follow(client, job, shown, log=live if sys.stderr.isatty() and not output.json else None)
-    if view.has_result and not output.json and (log := live.rest("stderr", await client.logs(job))):
+    rest = live.rest_unchecked if view.votes_on_files else live.rest
+    if view.has_result and not output.json and (log := rest("stderr", await client.logs(job))):
         render.note(log.decode(errors="replace").removesuffix("\n"))
     # if an amount is already due, its settlement waits for a ledger window
     if view.has_result or (view.price_max_micro and not view.due_micro):

@@ -263,6 +263,10 @@ class JobOptions(TableOptions):
     repeatable: Annotated[bool, Parameter(group=CHECKED), FOR_CONTAINERS] = False
     """Let providers vote on a container's result. The clock and random numbers are fixed for programs that use
     glibc."""
+    vote_on: Annotated[tuple[str, ...], Parameter(group=CHECKED), Scope(PROGRAMS, is_before_program=True)] = ()
+    """Vote only on the exit code and on the files that match this pattern, such as 'out/*.bam', for a container or a
+    native script. All other output comes from one provider, and is saved in unchecked-JOB/. It implies --repeatable.
+    Repeatable; put it before PROGRAM."""
     same_processor: Annotated[bool, Parameter(group=CHECKED), Scope(ONE_JOB | Mode.EACH)] = False
     """Use only providers whose processors are from one vendor, for a native script whose last digits depend on the
     processor."""

@@ -280,6 +280,7 @@ class Builder:
         """
         self._workspace, self._shown_name = workspace, name or workspace.name
         self._rest["data"] = uses_of(workspace.data)
+        self._rest["votes_on_files"] = bool(workspace.vote_on)
         return self
 
     def drafted(

@@ -8,6 +8,7 @@ job = await client.submit(draft)
 from __future__ import annotations
 
 import os
+import posixpath
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -44,6 +45,7 @@ from quorate.files.user_notes import ImportantNote, ProgressNote
 from quorate.model.locks.environment_lock import PYTHON_2_VERSION
 from quorate.model.runs.large_files import LocalFile
 from quorate.model.runs.run_settings import STEPS_MAX
+from quorate.model.runs.vote_patterns import require_patterns
 from quorate.model.runs.workspace import RunFile, Workspace, path_problem
 from quorate.scripts.excluded_files import Sieve
 from quorate.scripts.job_files import FoundFile, Named, advise_for_container, gather_files, listed, placed, read_files
@@ -101,6 +103,7 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
         refuse_script_options(request)
     if not (is_script and not request.container and has_runtime_choice(request)):
         refuse_native_options(request)
+    request = _with_vote_patterns(request)
     if request.container:
         request, runnable = _container(request)
     elif request.use_entrypoint:
@@ -152,6 +155,22 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
     else:
         builder.private_array(request.inputs).with_ownership_proof()
     return builder.arguments(*request.arguments).without(*request.without).everyday(request.limits)
+
+
+def _with_vote_patterns(request: RunRequest) -> RunRequest:
+    """Return the request with its patterns in the form that providers accept, and with the vote that they imply."""
+    if not request.vote_on:
+        return request
+    if isinstance(request.vote_on, str) or not all(isinstance(one, str) and one for one in request.vote_on):
+        fix = "pass a path or a pattern such as 'out/*.csv'; in Python, pass a list of them"
+        raise InvalidField("a pattern is empty, or the patterns are not a list of strings", field="vote_on", fix=fix)
+    if len(request.inputs) > 1:
+        message = "the runs of an array share one vote, which cannot be limited to named files"
+        raise ContradictoryOptions(message, field="vote_on", fix="submit one job for each input, as --each does")
+    paths = map(posixpath.normpath, request.vote_on)
+    patterns = tuple(dict.fromkeys("*" if path == "." else path for path in paths))
+    require_patterns(patterns)
+    return replace(request, vote_on=patterns, repeatable=request.repeatable or request.container)
 
 
 def refuse_script_options(request: RunRequest) -> None:
@@ -270,7 +289,8 @@ def _build_workspace(
     environment = tuple(f"{name}={value}" for name, value in sorted(request.environment.items()))
     ordered = tuple(files[path] for path in sorted(files))
     name = STARTER if runnable.steps else runnable.name
-    return Workspace(name=name, environment=environment, files=ordered, data=data.sets), job, lanes, seed_kind
+    workspace = Workspace(name, environment, ordered, data.sets, vote_on=tuple(request.vote_on))
+    return workspace, job, lanes, seed_kind
 
 
 def _surroundings(

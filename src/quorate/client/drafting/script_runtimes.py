@@ -62,6 +62,12 @@ def refuse_native_options(request: RunRequest) -> None:
             raise ContradictoryOptions(
                 "this option applies only to scripts in the runtime native", field=name, fix="omit this option"
             )
+    if request.vote_on and not request.container:
+        raise ContradictoryOptions(
+            "this option applies only to containers, and to scripts in the runtime native",
+            field="vote_on",
+            fix="omit this option",
+        )
 
 
 def choices_of(runtimes: Sequence[PublishedRuntime], memory_bytes: int | None) -> Choices:
@@ -105,7 +111,7 @@ def prepare_runtimes(
         return ScriptVariant(cache(partial(_pack_variant, pack, around, notes, request.note)), probes)
 
     forced_by = "--runtime native" if request.runtime else "--same-processor" if request.same_processor else ""
-    forced_by = forced_by or find_large_demand(request)
+    forced_by = forced_by or ("--vote-on" if request.vote_on else find_large_demand(request))
     is_native_better = bool(obstacle or forced_by or request.cores or modules)
     return ScriptVariants(
         native=lane(native, tuple(native_program(NO_WHEELS, maker) for maker in makers)),

@@ -178,6 +178,8 @@ class BatchRuns(FileRuns):
         unsaved = (file for file in self._results.saved if file.how in ("withheld", "beside"))
         for file in islice(unsaved, max(0, NOTES_MAX - len(self._noted))):
             self._noted.add(f"the result {file.path} of job {started.job[:12]} could not be saved at its own path")
+        self._noted.update(self._results.notes[: max(0, NOTES_MAX - len(self._noted))])
+        self._results.notes.clear()
         self._results.endings.clear()
         self._results.saved.clear()
         return True

@@ -11,18 +11,22 @@ from typing import NamedTuple
 
 import msgspec
 
-from quorate.client.each.file_drafts import FileDrafts
+from quorate.client.each.file_drafts import EachFile, FileDrafts
 from quorate.client.functions.map_journal import Journal
 from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import list_contents, measure_content
 from quorate.client.results.result_files import SavedFile, save_files
+from quorate.client.results.unchecked import Unchecked
+from quorate.client.results.unchecked_saving import keep_unchecked
 from quorate.crypto.digests import blob_digest
 from quorate.errors import DiskFull, InvalidField, QuorateError, ReplaceFix, WorldError
 from quorate.execute.native.array_elements import PRINTED_FILE, move_path
+from quorate.files.file_formatting import printable
 from quorate.files.private import ProcessLock, make_private_folder
 from quorate.files.user_cache import cache_folder
 from quorate.model.runs.step_array import ELEMENTS_FOLDER
 
+UNCHECKED_FOLDER = f"unchecked-{ELEMENTS_FOLDER}"
 KEPT_S = 365 * 24 * 3600
 
 
@@ -54,6 +58,8 @@ class FileResults:
     def __init__(self, drafts: FileDrafts, out: Path | None, journal: Journal[SavedRun]) -> None:
         self.endings: dict[int, Ending] = {}
         self.saved: list[SavedFile] = []
+        self.notes: list[str] = []
+        """What `--vote-on` has left unchecked, and is not in its directory."""
         self.earlier_micro = 0
         """The cost of the results that earlier commands have produced."""
         self.removed_count = 0
@@ -107,7 +113,15 @@ class FileResults:
         name = self._drafts.names[place] if is_done else ""
         self._journal.add(SavedRun(folder, name, stamps, paid_micro, self._drafts.settings))
         self.saved += saved
-        self.endings[place] = Ending(replace(element, written=b"", files={}, record=b""), error, job)
+        if element.unchecked:
+            self._keep_unchecked(self._drafts.files[place], element.unchecked, job)
+        self.endings[place] = Ending(replace(element, written=b"", files={}, record=b"", unchecked=None), error, job)
+
+    def _keep_unchecked(self, file: EachFile, unchecked: Unchecked, job: str) -> None:
+        """Save what a run has left unchecked. Each job gets a directory of its own, because nothing is replaced."""
+        folder = f"{UNCHECKED_FOLDER}{file.folder.removeprefix(ELEMENTS_FOLDER)}/{job[:8] or 'here'}"
+        kept = keep_unchecked(unchecked, self._out, folder)
+        self.notes += (printable(f"for {file.name}: {line}") for line in kept.list_notes())
 
 
 @contextlib.contextmanager

@@ -69,6 +69,7 @@ class RunResults(Protocol):
 
     endings: dict[int, Ending]
     saved: list[SavedFile]
+    notes: list[str]
     earlier_micro: int
 
     def save(

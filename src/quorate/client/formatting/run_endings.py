@@ -8,7 +8,9 @@ from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from quorate import errors
 from quorate.client.formatting.units import printable, short, size
+from quorate.files.file_formatting import some
 from quorate.model.job_parts.media_types import is_of_media
+from quorate.model.runs.trap import NO_MATCH
 from quorate.model.units import DAY_MS, HOUR_MS, KIB, MIB
 
 if TYPE_CHECKING:
@@ -22,6 +24,7 @@ E = TypeVar("E", bound=errors.QuorateError)
 MORE, MORE_MEMORY = 10, 2
 """The factors by which the advice raises a limit that was too low: in general, and for memory."""
 REMARK, REASON_MAX = "quorate: ", 240  # the prefix of the runtime's own log lines; the longest reason shown
+NAME_MAX = 80  # the most characters of a path that are shown
 _MISSING_LIBRARY = re.compile(rb"fatal error: ([!-~]{1,80}): No such file|cannot find (-l\w{1,80})")
 _ERROR_OF_PYTHON_2_CODE = re.compile(
     r"name '(xrange|unicode|basestring|raw_input|execfile|long|reduce)' is not|'dict' .* '(iter[a-z]+|has_key)'"
@@ -112,6 +115,9 @@ def program_error(
     view: RunTerms, caps: JobLimits, outcome: str, exit_code: int = 0, log: bytes = b"", *, is_native: bool = False
 ) -> errors.JobFailed:
     """Return the error for a program that failed. `outcome` is one of the names in `quorate.model.runs.trap`."""
+    if outcome == NO_MATCH:
+        fix = f"see what it wrote with quorate result {short(view.job)}"
+        return with_price(errors.JobFailed("no new or changed file matches a pattern", field="vote-on", fix=fix), view)
     ended = f"exit code {exit_code}" if exit_code else outcome.replace("_", " ")
     name, usual_fix = SIGNALS.get(exit_code - 128, ("", ""))
     if name:
@@ -232,6 +238,17 @@ def _brief(number: int) -> str:
     return f"{digits}e{zeros}" if zeros > 3 else str(number)
 
 
+def _no_match_error(run: Element) -> errors.JobFailed:
+    others = [*run.unchecked.files, *run.unchecked.omitted] if run.unchecked else []
+    message = f"no new or changed file matches {some([repr(pattern) for pattern in run.unmatched])}"
+    if others:
+        source = "one provider reports that the program" if run.unchecked and run.unchecked.provider else "the program"
+        names = some([path[-NAME_MAX:] for path in sorted(others)])
+        message += f"; {source} wrote {names.replace(';', ',')}"  # a name must not be able to pose as the fix
+    fix = "name files that the program writes, as seen from its working directory; an unchanged input does not count"
+    return errors.JobFailed(message, field="vote-on", fix=fix)
+
+
 def find_run_error(
     view: RunTerms, caps: JobLimits, parts: tuple[Element, ...], log: bytes, origin: Origin | None
 ) -> errors.JobFailed | None:
@@ -243,8 +260,13 @@ def find_run_error(
         return with_price(errors.JobFailed(message, field="job", fix="report this to the program's author"), view)
     first = bad[0]
     is_native = origin is not None and origin.is_native
+    if first.unmatched:
+        return with_price(_no_match_error(first), view)
     if len(parts) == 1:
-        return program_error(view, caps, first.status, first.exit_code, log, is_native=is_native)
+        error = program_error(view, caps, first.status, first.exit_code, log, is_native=is_native)
+        if first.unchecked and first.unchecked.provider and log.strip():  # the reason and the fix may quote the log
+            error.message += " (its log is one provider's, and unchecked)"
+        return error
     assert first.error is not None
     message = f"{len(bad)} of {len(parts)} elements failed: {first.error.message}"
     _, fix = limit_reached(view, caps, first.status, is_native) or ("", "add --json to see how each of them ended")

@@ -127,6 +127,7 @@ def _core(
         dispute_disclosure="none",
         nonce=nonce,
         sealed_modules=sealed_modules,
+        votes_on_files=draft.votes_on_files,
     )
 
 

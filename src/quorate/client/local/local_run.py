@@ -24,6 +24,7 @@ from quorate.client.local.machine_limits import count_slots, find_engine_caps, w
 from quorate.client.local.places import HERE, Place, Watch
 from quorate.client.results.array_elements import Element, element_of
 from quorate.client.results.large_files import NO_SOURCE, ResultFiles, RunFolderSource
+from quorate.client.results.unchecked import open_unchecked
 from quorate.client.wall_clock import now_ms
 from quorate.crypto.digests import KEY_BYTES
 from quorate.errors import (
@@ -43,6 +44,7 @@ from quorate.execute.blocking import run_blocking
 from quorate.execute.engine import ENDLESS_MS, Engine, Execution, Glimpse, Module, RunEnd, Task
 from quorate.execute.kind import Guest, guest_of
 from quorate.execute.kinds import kind_of
+from quorate.execute.named_votes import DividedExecution, divide_execution
 from quorate.execute.native import host_requirements
 from quorate.execute.native.engine import NativeScripts
 from quorate.execute.native.local_files import require_unchanged
@@ -60,7 +62,7 @@ from quorate.model.locks.source_lock import SourceLock
 from quorate.model.network import LIMITS_MAX
 from quorate.model.program import NATIVE
 from quorate.model.runs.large_files import LocalFile
-from quorate.model.runs.trap import RunStatus, is_votable
+from quorate.model.runs.trap import NO_MATCH, RunStatus, is_votable
 from quorate.model.units import DIGEST_BYTES, MIB, Digest, Millis, NodeId
 
 if TYPE_CHECKING:
@@ -176,7 +178,7 @@ async def arun_here(
             )
             stack.push(partial(_close_after_error, folder))
         if place.workers and not kind.has_wheels and (execution := await place.workers(task, watch)):
-            return describe_execution(execution, core.run_ms_most)
+            return describe_execution(_divide(execution, task), core.run_ms_most)
         if mounts_files and find_array(task) and choose_own_backend().name != MACHINE:
             slots = count_slots(task.limits.cpu_cores, task.limits.memory_bytes)
         engine = _engine(task, slots, stack, note, place)
@@ -192,7 +194,14 @@ async def arun_here(
             noting = asyncio.create_task(_note_compiling(size_bytes, partial(arrays.glimpse, task.id), note))
             stack.callback(noting.cancel)
         execution = await watched(arrays.run(task, core.run_ms_most), lambda: arrays.glimpse(task.id), watch)
-        return describe_execution(execution, core.run_ms_most, folder)
+        return describe_execution(_divide(execution, task), core.run_ms_most, folder)
+
+
+def _divide(execution: Execution, task: Task) -> Execution:
+    """Set apart what a vote would not cover, so that a local run shows what the job's patterns select."""
+    if not task.workspace.vote_on:
+        return execution
+    return divide_execution(execution, task.workspace.vote_on, task.result_folder)
 
 
 async def _note_compiling(size_bytes: int, glimpse: Callable[[], Glimpse | None], note: Callable[[str], None]) -> None:
@@ -457,7 +466,13 @@ def describe_execution(
         element_of(place, str(end.status), end.exit_code, end.output, end.files, source)
         for place, end in enumerate(ends)
     )
-    ran = RanHere(elements, tuple(end.log for end in ends), execution.fuel_used)
+    logs = tuple(end.log for end in ends)
+    if isinstance(execution, DividedExecution):
+        unchecked = open_unchecked(execution.unchecked, execution.vote_on)
+        status = NO_MATCH if execution.unmatched else elements[0].status
+        elements = (replace(elements[0], status=status, unchecked=unchecked, unmatched=execution.unmatched),)
+        logs = (unchecked.log,)
+    ran = RanHere(elements, logs, execution.fuel_used)
     ran.memory_peak_bytes = execution.memory_peak_bytes
     ran.disk_peak_bytes = execution.disk_peak_bytes
     ran.result_folder = folder

@@ -3,6 +3,7 @@ array of one input is an ordinary job, whose input is not packed."""
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import islice
@@ -11,6 +12,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from quorate.client.results.large_files import NO_SOURCE, LargeContent, LargeSource, ResultFiles, list_large_files
+from quorate.client.results.unchecked import Unchecked
 from quorate.errors import InvalidField, JobFailed, MalformedBytes, TooLarge
 from quorate.guest.starter import RECORD
 from quorate.model.job import ELEMENTS_MAX, INPUT_BYTES_MAX
@@ -50,7 +52,11 @@ class Given(NamedTuple):
 class Element:
     """How the run of one element ended. `place` is its index, and `status` a name from `quorate.model.runs.trap`.
     `exit_code` is 0 if the program set none. `files` has the files that it created or changed, by path; a large file is
-    read when it is looked up. `record` logs what a script did, such as the files that it did not find."""
+    read when it is looked up. `record` logs what a script did, such as the files that it did not find.
+
+    If the job has `vote_on`, `files` has only the voted files, `written` is empty, and `unchecked` has everything else.
+    `unmatched` then lists the patterns for which the run has left no file.
+    """
 
     place: int
     status: str
@@ -58,6 +64,8 @@ class Element:
     written: bytes = field(repr=False)
     files: Mapping[str, bytes] = field(repr=False, default_factory=dict)
     record: bytes = field(repr=False, default=b"")
+    unchecked: Unchecked | None = field(repr=False, default=None)
+    unmatched: tuple[str, ...] = field(repr=False, default=())
 
     @property
     def ok(self) -> bool:
@@ -76,13 +84,26 @@ class Element:
         """The run's standard output or return value. Raises JobFailed if it failed; `written` is readable even then."""
         if self.error is not None:
             raise self.error
+        if self.unchecked is not None:
+            raise unchecked_output_error()
         return self.written
 
 
-def elements_of(opened: Output | ArrayOutcome, source: LargeSource = NO_SOURCE) -> tuple[Element, ...]:
+def unchecked_output_error() -> InvalidField:
+    return InvalidField(
+        "the providers have voted only on named files, and not on what the program printed",
+        field="result",
+        fix="use files(), or read one provider's report in unchecked.output",
+    )
+
+
+def elements_of(
+    opened: Output | ArrayOutcome, source: LargeSource = NO_SOURCE, unchecked: Unchecked | None = None
+) -> tuple[Element, ...]:
     """Return the elements in the order of their inputs. An ordinary job has one, whose large files are at `source`."""
     if isinstance(opened, Output):
-        return (element_of(0, opened.status, opened.exit_code, opened.stdout, opened.files, source),)
+        element = element_of(0, opened.status, opened.exit_code, opened.stdout, opened.files, source)
+        return (dataclasses.replace(element, unchecked=unchecked, unmatched=opened.unmatched),)
     outcomes = enumerate(opened.outcomes)
     return tuple(element_of(place, end.status, end.exit_code, end.output, end.files) for place, end in outcomes)
 

@@ -13,8 +13,9 @@ from pathlib import Path
 from typing import Any
 
 from quorate import errors
-from quorate.client.results.array_elements import Element, by_path, elements_of, joined_legs
+from quorate.client.results.array_elements import Element, by_path, elements_of, joined_legs, unchecked_output_error
 from quorate.client.results.large_files import NO_SOURCE, LargeSource, list_large_files
+from quorate.client.results.unchecked import Unchecked, open_unchecked
 from quorate.client.transport.api_client import ApiClient
 from quorate.crypto.digests import EMPTY_BLOB
 from quorate.files.local_paths import require_local
@@ -23,7 +24,7 @@ from quorate.model.contracts.stark import StarkStatement
 from quorate.model.demands import SIMULATED
 from quorate.model.outcome import Delivered, Outcome
 from quorate.model.runs.large_files import LargeFiles
-from quorate.model.runs.output import ArrayLog, ArrayOutcome, Log, Output
+from quorate.model.runs.output import ArrayLog, ArrayOutcome, Log, Output, UncheckedOutput
 from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import Digest
 from quorate.privacy.tier import JobKeys, OutputPart
@@ -53,6 +54,8 @@ class Result:
         proved: With proof method `stark`, the statement of the proof, which this client has verified.
         refuted_by: The id of the jury's job if a jury had refuted this result when it was fetched, and otherwise empty.
             Fetching a refuted result prints a warning on standard error. Its output can be read, but is wrong.
+        unchecked: For a job with `vote_on`, the printed output, the log and the other files, which come from one
+            provider and may be false. It is None for other jobs.
     """
 
     operators: tuple[str, ...] = ()
@@ -66,6 +69,7 @@ class Result:
     checks_itself = False
     _large_source: LargeSource = NO_SOURCE
     proved: StarkStatement | None = None
+    unchecked: Unchecked | None = None
 
     def __init__(self, outcome: Outcome, opened: Output | ArrayOutcome | errors.QuorateError) -> None:
         self.outcome = outcome
@@ -100,6 +104,7 @@ class Result:
             whole = Result(self.outcome, error)
         whole.earlier, whole._own = earlier, self
         whole._large_source = self._large_source
+        whole.unchecked = self.unchecked
         return whole
 
     @property
@@ -140,8 +145,11 @@ class Result:
             MissingKey: This machine does not have the job's key.
             WrongKey: The key does not decrypt the result.
             PeerError: No provider delivered a valid copy.
-            InvalidField: The job is an array; use `elements`.
+            InvalidField: The job is an array; use `elements`. Or it has `vote_on`, so that nobody has checked its
+                output; use `files` or `unchecked`.
         """
+        if self._output().vote_on:
+            raise unchecked_output_error()
         return self._output().stdout
 
     def canonical(self) -> bytes:
@@ -171,6 +179,8 @@ class Result:
     def files(self) -> Mapping[str, bytes]:
         """Return the files that the program created or changed, as content by path.
 
+        With `vote_on`, these are only the voted files.
+
         This is a dict unless the result has large files. Each of those is downloaded into memory when you look it up;
         `save` avoids that.
         """
@@ -195,7 +205,7 @@ class Result:
 
     def elements(self) -> tuple[Element, ...]:
         """Return the status, the output and the files of each run of an array, in the order of the inputs."""
-        return elements_of(self._any_output(), self._large_source)
+        return elements_of(self._any_output(), self._large_source, self.unchecked)
 
     def call(self) -> CallOutcome:
         """Return the outcome of a contract call, including the function's return value.
@@ -238,6 +248,18 @@ async def read_output(outcome: Outcome, keys: JobKeys | None, fetch: FetchBlob) 
 
 async def read_log(outcome: Outcome, keys: JobKeys | None, fetch: FetchBlob) -> Log:
     return decode(await _read_valid_copy(outcome, "log", keys, fetch), Log)
+
+
+async def read_unchecked(outcome: Outcome, keys: JobKeys | None, fetch: FetchBlob, output: Output) -> Unchecked:
+    """Return what no vote covers, from the first agreeing member whose copy is well-formed. Its tag proves nothing."""
+    open_copy = tier_of_keys(keys).owner.opener(outcome, keys)
+    for copy in outcome.delivered:
+        try:
+            plain, _ = open_copy("log", copy.member, await fetch(Digest(copy.log_digest)))
+            return open_unchecked(decode(plain, UncheckedOutput), output.vote_on, copy.member.hex())
+        except (errors.PeerError, errors.UnknownBlob):
+            continue  # a liar's copy must not make the voted files unreadable
+    return Unchecked(is_missing=True)
 
 
 async def read_array(outcome: Outcome, keys: JobKeys | None, fetch: FetchBlob, elements: int) -> ArrayOutcome:

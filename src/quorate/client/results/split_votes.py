@@ -9,9 +9,17 @@ from typing import NamedTuple
 
 from quorate.client.results.array_elements import Element, elements_of
 from quorate.client.results.result import FetchBlob, read_array, read_array_log, read_log, read_output
-from quorate.client.results.result_diff import LikelyCause, RunDifference, byte_differences, run_differences
+from quorate.client.results.result_diff import (
+    PATH_CHARACTERS,
+    LikelyCause,
+    RunDifference,
+    byte_differences,
+    run_differences,
+)
+from quorate.client.results.vote_advice import compare_files, hash_files, suggest_patterns
 from quorate.errors import Fix, NoNetwork, Options, QuorateError
 from quorate.execute.kinds import kind_of
+from quorate.files.file_formatting import some
 from quorate.guest.calling import RAISED, RETURNED
 from quorate.guest.chunks import ENDS
 from quorate.model.agreement import Agreement
@@ -24,6 +32,7 @@ from quorate.privacy.tier import JobKeys
 from quorate.verify.split_votes import list_split_voters
 
 AGAIN = "run it again"
+RESULTS_MAX = 5
 CURES: dict[LikelyCause, str | Fix] = {
     "order": "sort before writing",
     "digits": "round before writing",
@@ -42,7 +51,8 @@ class _VotedRuns(NamedTuple):
 
 
 async def explain_split(receipt: Receipt, keys: JobKeys | None, fetch: FetchBlob) -> tuple[str, str]:
-    """Return the cause of a split vote and a fix, from the two commonest results that match their members' claims."""
+    """Return the cause of a split vote and a fix, from the two commonest results that match their members' claims.
+    The files that differ, and those that `--vote-on` could name, are found among the `RESULTS_MAX` commonest."""
     core = decode(receipt.job.body, Job).core
     terms = decode(receipt.agreement.body, Agreement)
     rounds = (list_split_voters(terms, record.openings) for record in reversed(receipt.rounds))
@@ -50,7 +60,7 @@ async def explain_split(receipt: Receipt, keys: JobKeys | None, fetch: FetchBlob
     counts = Counter(voter.body.vote for voter in voters)
     opened: dict[Vote, _VotedRuns] = {}
     for voter in sorted(voters, key=lambda voter: -counts[voter.body.vote]):
-        if len(opened) < 2 and voter.body.vote not in opened:
+        if len(opened) < (2 if core.is_array else RESULTS_MAX) and voter.body.vote not in opened:
             try:
                 opened[voter.body.vote] = await _read_runs(_assume_outcome(terms.job, voter), core, keys, fetch)
             except NoNetwork:
@@ -62,13 +72,23 @@ async def explain_split(receipt: Receipt, keys: JobKeys | None, fetch: FetchBlob
             "the differing results cannot be compared, because fewer than two that match their claims are available",
             AGAIN,
         )
-    one, other = opened.values()
+    one, other, *_ = opened.values()
     if (found := next(_differences(one, other), None)) is None:
         return "the results are equal, but one provider claimed something else about its run", AGAIN
     fix = Fix.join(", or ", _fixes(found.cause, core))
     if any(run.files.keys() & {RETURNED, RAISED, ENDS} for run in one.elements + other.elements):
         return found.said, str(fix)  # the job is a call of a Python function
-    return found.said, fix.for_command_line()
+    if core.is_array:
+        return found.said, fix.for_command_line()
+    runs = [voted.elements[0] for voted in opened.values()]
+    equal, differing = compare_files([hash_files(run) for run in runs])
+    names = some([name[-PATH_CHARACTERS:] for name in differing])
+    is_named = len(differing) == 1 and f" {names}" in found.said
+    cause = found.said + (f"; the files that differ: {names}" if differing and not is_named else "")
+    ends_alike = len({(run.status, run.exit_code, run.record) for run in runs}) == 1
+    if ends_alike and kind_of(core.program).allows_named_votes and (patterns := suggest_patterns(equal, differing)):
+        fix = Fix("vote only on files that agreed, with ", Options(vote_on=patterns), "; or ", fix)
+    return cause, fix.for_command_line()
 
 
 def _assume_outcome(job: JobId, voter: Opening) -> Outcome:
@@ -90,6 +110,8 @@ async def _read_runs(outcome: Outcome, core: JobCore, keys: JobKeys | None, fetc
         array = await read_array(outcome, keys, fetch, core.elements)
         return _VotedRuns(elements_of(array), await read_array_log(outcome, keys, fetch, core.elements))
     output = await read_output(outcome, keys, fetch)
+    if output.vote_on:  # the log had no part in this vote
+        return _VotedRuns(elements_of(output), (b"",))
     return _VotedRuns(elements_of(output), ((await read_log(outcome, keys, fetch)).stderr,))
 
 

@@ -61,6 +61,7 @@ from quorate.model.enclave import EvidenceOrder
 from quorate.model.job import Job
 from quorate.model.protocols import rules_among
 from quorate.model.responses.views import Ids, JobView, Quote
+from quorate.model.runs.vote_patterns import NAMED_VOTE_PROTOCOL
 from quorate.model.serialization.minimum_protocol import protocol_of
 from quorate.model.submission import Accepted, Await, Draws, JobIds, JobWraps, Order, QuoteRequest, Submission, Wraps
 from quorate.model.units import KIB, MIB, Digest, JobId, MicroCredits, Millis
@@ -401,13 +402,21 @@ class Submitter:
 
     async def _require_protocol(self, drafts: Sequence[Draft]) -> None:
         """Learn the network's protocol if it matters for the drafts. Raise OtherVersion if it lacks a WebAssembly
-        feature that a module needs, or a wait that the user has set."""
+        feature that a module needs, a wait that the user has set, or the vote on named files."""
         needed = protocol_of(tuple(draft.program for draft in drafts))
         has_named_wait = any(draft.timeouts.wait_ms for draft in drafts)
         waits = has_named_wait or any(draft.waits_by_default for draft in drafts)
-        if self._protocol < max(needed, WAIT_PROTOCOL if waits else 0):
+        vote_protocol = NAMED_VOTE_PROTOCOL if any(draft.votes_on_files for draft in drafts) else 0
+        if self._protocol < max(needed, vote_protocol, WAIT_PROTOCOL if waits else 0):
             self._protocol = (await self._api.ask(overview.node_state, None)).protocol
         protocol = self._protocol
+        if protocol < vote_protocol:
+            raise OtherVersion(
+                f"a vote on named files needs protocol {vote_protocol}, but the network has {protocol}",
+                field="vote_on",
+                fix="omit this option, or have all nodes install Quorate 0.7.0 and the founder run quorate network "
+                "upgrade",
+            )
         if has_named_wait:
             require_wait_protocol(protocol)
         if protocol < needed:

@@ -262,6 +262,7 @@ def _draft_unchanged(original: OriginalJob) -> Draft:
         demands=core.demands,
         labels=core.labels,
         data=core.data,
+        votes_on_files=core.votes_on_files,
     )
 
 
@@ -300,6 +301,7 @@ def _rebuild_draft(original: OriginalJob, given: RunInput, draft: Draft, note: C
             data=given.workspace.data,
             environment=dict(entry.split("=", 1) for entry in given.workspace.environment),
             inputs=given.inputs,
+            vote_on=given.workspace.vote_on,
             runtime=_runtime_name(original.core),
             lock_packages=_packages_of(original).lock_for_copy if original.lock else None,
             public=not draft.private,

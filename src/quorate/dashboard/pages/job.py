@@ -121,6 +121,7 @@ async def save_result(request: PageRequest) -> Download:
     # Put the refutation in the file name, because a download has no other place to show it.
     mark = f"refuted-by-{short(job.refuted_by)}-" if job.refuted_by else ""
     if not (path := "".join(request.texts("file"))):
+        mark += "unchecked-" if result.unchecked else ""
         return Download(f"{mark}result-{short(job.job)}", await asyncio.to_thread(results.output_of, job, result))
     content = results.files_of(result).get(path)
     if content is None:
@@ -134,8 +135,9 @@ async def save_result(request: PageRequest) -> Download:
 
 
 async def save_log(request: PageRequest) -> Download:
-    job = request.text("job")
-    return Download(f"log-{short(job)}.txt", await request.client.logs(job))
+    job = await request.client.status(request.text("job"))
+    mark = "unchecked-" if job.votes_on_files else ""
+    return Download(f"{mark}log-{short(job.job)}.txt", await request.client.logs(job.job))
 
 
 async def save_receipt(request: PageRequest) -> Download:

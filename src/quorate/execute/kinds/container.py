@@ -41,6 +41,7 @@ class ContainerKind(ProgramKind):
     profiles: tuple[str, ...] = (COMMAND, REPEATABLE)
     any_engine = True  # members may run different engines
     copies_data = True
+    allows_named_votes = True
     runs_in_client = False
     other_engines = "Members may have run different kernels."
     caveats = (KERNEL, TIME)

@@ -29,6 +29,7 @@ class NativeKind(ProgramKind):
     profiles = (COMMAND,)
     reads_data = True
     copies_data = True
+    allows_named_votes = True
     runs_in_client = False
     has_wheels = True
     other_engines = "Members may have run different kernels."

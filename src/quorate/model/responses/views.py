@@ -95,6 +95,8 @@ class JobView(msgspec.Struct, frozen=True):
             quorum is not due to providers that were away.
         wait: What the job waits for, and for about how long. It is None unless a provider reports that it has no free
             slot, or too few are online. Providers report that from protocol 14 on.
+        votes_on_files: Whether the vote covers only the exit code and the files that the requester has named. The log,
+            the printed output and all other files are then one provider's, and unchecked.
     """
 
     job: str
@@ -152,6 +154,7 @@ class JobView(msgspec.Struct, frozen=True):
     away: Small = 0
     has_split_vote: bool = False
     wait: Wait | None = None
+    votes_on_files: bool = False
 
     def __post_init__(self) -> None:
         """`phase` equals `doing`. A node of release 0.2.0 omits it."""
@@ -217,10 +220,17 @@ class JobView(msgspec.Struct, frozen=True):
     @property
     def vote_line(self) -> str:
         """The vote in a few words: `3 of 4 agree (1 did not answer)`."""
+        return self.describe_vote("the named files")
+
+    def describe_vote(self, files: str) -> str:
+        """Return `vote_line`, with `files` as the words for the named files that the vote was on. For internal use."""
+        subject = f" on {files}" if self.votes_on_files else ""
         others = ", ".join(f"{count} {what}" for what, count in Counter(self.setbacks).items())
         if self.outvoted:
             others += f"{'; ' if others else ''}outvoted: {', '.join(self.outvoted)}"
-        return f"{self.agreed} of {self.agreed + len(self.setbacks)} agree" + (f" ({others})" if others else "")
+        return f"{self.agreed} of {self.agreed + len(self.setbacks)} agree{subject}" + (
+            f" ({others})" if others else ""
+        )
 
     @property
     def line(self) -> str:

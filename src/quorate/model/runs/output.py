@@ -6,7 +6,10 @@ from typing import Annotated
 import msgspec
 
 from quorate.model.job import ELEMENTS_MAX, INPUT_BYTES_MAX
-from quorate.model.runs.workspace import RunFiles
+from quorate.model.job_parts.dataset import DataFile
+from quorate.model.protocols import Since
+from quorate.model.runs.vote_patterns import NAMED_VOTE_PROTOCOL
+from quorate.model.runs.workspace import FILES_MAX, RunFiles, VoteOn
 from quorate.model.serialization.codec import Part, Value
 from quorate.model.units import MIB, Word
 
@@ -16,7 +19,11 @@ ExitCode = Annotated[int, msgspec.Meta(ge=-(1 << 31), lt=1 << 32)]
 
 class Output(Value, frozen=True, tag="output"):
     """How the guest ended and what it wrote to standard output (or returned, in the pure profile). `files` are the new
-    or changed files in its working directory, sorted by path."""
+    or changed files in its working directory, sorted by path.
+
+    If the job has patterns, `vote_on` repeats them, `files` has only their matches, and `stdout` is empty. The status
+    is `no_match` if the guest has succeeded, but has left no file for the patterns in `unmatched`.
+    """
 
     size_max = 66 * MIB
 
@@ -24,6 +31,8 @@ class Output(Value, frozen=True, tag="output"):
     exit_code: ExitCode
     stdout: bytes
     files: RunFiles
+    vote_on: Annotated[VoteOn, Since(NAMED_VOTE_PROTOCOL)] = ()
+    unmatched: Annotated[VoteOn, Since(NAMED_VOTE_PROTOCOL)] = ()
 
 
 class Log(Value, frozen=True, tag="log"):
@@ -32,6 +41,19 @@ class Log(Value, frozen=True, tag="log"):
     size_max = 2 * MIB
 
     stderr: bytes
+
+
+class UncheckedOutput(Value, frozen=True, tag="unchecked_output"):
+    """What a member sends in place of the log if the job votes on named files. No vote covers it. `files` are the other
+    new or changed files, sorted by path, and `omitted` names those for which there was no room."""
+
+    first_protocol = NAMED_VOTE_PROTOCOL
+    size_max = 88 * MIB  # 64 MiB of content, the log, and the longest paths
+
+    stdout: bytes
+    stderr: bytes
+    files: RunFiles
+    omitted: Annotated[tuple[DataFile, ...], msgspec.Meta(max_length=FILES_MAX)]
 
 
 Each = msgspec.Meta(max_length=ELEMENTS_MAX)

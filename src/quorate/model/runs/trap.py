@@ -53,6 +53,8 @@ class RunStatus(StrEnum):
     file systems count differently, and a poll can see a brief peak at one provider and miss it at another."""
 
 
+NO_MATCH = "no_match"
+"""The status in a result if a pattern of the job's `vote_on` has matched no file. The vote has the status `aborted`."""
 FAILURES = frozenset(
     {
         RunStatus.WALL_CLOCK,

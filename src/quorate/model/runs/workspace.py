@@ -10,6 +10,8 @@ import msgspec
 from quorate.errors import InvalidField
 from quorate.model.job import ELEMENTS_MAX, INPUT_BYTES_MAX
 from quorate.model.job_parts.dataset import DATA_FILES_MAX, JOB_SETS_MAX, DataSet
+from quorate.model.protocols import Since
+from quorate.model.runs.vote_patterns import NAMED_VOTE_PROTOCOL, PATTERN_CHARACTERS_MAX, PATTERNS_MAX, require_patterns
 from quorate.model.serialization.codec import Part, Value
 
 RUN_INPUT = "application/vnd.quorate.run-input+cbor"
@@ -30,6 +32,9 @@ TEXT_MAX = 32_768  # characters in one such string
 FilePath: TypeAlias = Annotated[str, msgspec.Meta(max_length=PATH_BYTES_MAX)]
 Texts: TypeAlias = Annotated[
     tuple[Annotated[str, msgspec.Meta(max_length=TEXT_MAX)], ...], msgspec.Meta(max_length=TEXTS_MAX)
+]
+VoteOn: TypeAlias = Annotated[
+    tuple[Annotated[str, msgspec.Meta(max_length=PATTERN_CHARACTERS_MAX)], ...], msgspec.Meta(max_length=PATTERNS_MAX)
 ]
 
 
@@ -91,16 +96,20 @@ def require_paths(paths: Sequence[str], field: str = "files") -> None:
 
 class Workspace(Part, frozen=True):
     """What all runs of a job share. `name` is the program's first argument; for a runtime it is the script's path.
-    `environment` has entries of the form NAME=value. The files of `data` appear beside `files`, and are read-only."""
+    `environment` has entries of the form NAME=value. The files of `data` appear beside `files`, and are read-only.
+    If `vote_on` has patterns, the members vote only on the exit code and on the files that match one."""
 
     name: FilePath
     environment: Texts
     files: RunFiles
     data: Annotated[tuple[DataSet, ...], msgspec.Meta(max_length=JOB_SETS_MAX)]
+    vote_on: Annotated[VoteOn, Since(NAMED_VOTE_PROTOCOL)] = ()
 
     def __post_init__(self) -> None:
         """The paths of `files` are relative, sorted and unique. Each entry of `environment` has a name and `=`. No
-        string has a NUL byte. The data sets have at most 20,000 files together, each with a unique path."""
+        string has a NUL byte. The data sets have at most 20,000 files together, each with a unique path.
+        The patterns follow docs/spec/named-votes.md."""
+        require_patterns(self.vote_on)
         require_paths([file.path for file in self.files])
         if self.data:
             _require_data(self)

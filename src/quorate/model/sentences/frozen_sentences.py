@@ -116,6 +116,11 @@ SENTENCES = {
         "first, and which epoch and balances the contract saw. The contract's state is public."
     ),
     "runtime": "The runtime {entry} ({digest}) computes as it should. All members ran the same one.",
+    "named_files": (  # since protocol 14
+        "A vote or check of this job covers only the exit code, the files that the requester named, and a script's "
+        "record of what it looked for. The log, the printed output and all other files are one provider's, and "
+        "unchecked."
+    ),
     # Since protocol 12, `sealed_program` replaces `unsealed_model`, which is also a line of `kind.model.caveats`.
     "sealed_program": (
         "The compiled program or model is sealed: only those who can read the input can read and keep it. Its digest "

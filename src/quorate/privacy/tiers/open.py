@@ -14,7 +14,7 @@ from quorate.model.offer import Offer
 from quorate.model.outcome import Outcome
 from quorate.model.serialization.codec import encode
 from quorate.model.units import Digest, JobId, NodeId
-from quorate.privacy.claims import claim, plain_outcome
+from quorate.privacy.claims import claim, encode_unchecked, plain_outcome
 from quorate.privacy.tier import (
     CoreKeys,
     JobKeys,
@@ -73,6 +73,7 @@ class OpenMember(MemberSide):
     def seal(self, job: Job, place: Place, opened: OpenedInput, execution: Execution, draw: RandomBytes) -> Sealed:
         output, log = plain_outcome(execution)
         tags = public_result_tag(output), public_log_tag(log)
+        log = encode_unchecked(execution) or log
         return Sealed(claim(execution, tags, (output, log), has_fine_time=job.core.program.has_fine_time), output, log)
 
     def seal_live(self, job: Job, agreement: Digest, member: NodeId, data: bytes, draw: RandomBytes) -> bytes:

@@ -53,7 +53,7 @@ from quorate.model.outcome import Outcome
 from quorate.model.runs.output import Log
 from quorate.model.serialization.codec import encode
 from quorate.model.units import DIGEST_BYTES, Digest, JobId, NodeId
-from quorate.privacy.claims import claim, plain_outcome
+from quorate.privacy.claims import claim, encode_unchecked, plain_outcome
 from quorate.privacy.tier import (
     CoreKeys,
     JobKeys,
@@ -230,11 +230,12 @@ class SealedMember(MemberSide):
         output, log = plain_outcome(execution)
         key, run = out_key(opened.secret.content_key), _tag_ids(job, remembered_digest(job), place.agreement)
         tags = result_tag(key, *run, output), log_tag(key, *run, log)
+        unchecked = encode_unchecked(execution)
         blobs = (
             seal_to(job.core.result_key, output, output_info(job, place.agreement, place.member, "result"), draw),
             # An empty log is not sealed, because its size is public anyway. Its tag is keyed like any other.
-            seal_to(job.core.result_key, log, output_info(job, place.agreement, place.member, "log"), draw)
-            if execution.log or execution.ends
+            seal_to(job.core.result_key, unchecked or log, output_info(job, place.agreement, place.member, "log"), draw)
+            if unchecked or execution.log or execution.ends
             else b"",
         )
         return Sealed(claim(execution, tags, blobs, has_fine_time=job.core.program.has_fine_time), *blobs)

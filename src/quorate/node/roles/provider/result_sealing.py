@@ -25,6 +25,7 @@ from quorate.crypto.digests import blob_digest
 from quorate.crypto.sealing import out_key
 from quorate.errors import DiskFull, QuotaReached, WorldError
 from quorate.execute.engine import Execution
+from quorate.execute.named_votes import divide_execution
 from quorate.files.private import make_private_folder, world_error
 from quorate.jobs.large_files import allows_large_results
 from quorate.model.job import JobCore
@@ -118,6 +119,15 @@ class ResultSealer:
                 os.rmdir(path)  # Most runs leave it empty, and then need no thread.
             except OSError:
                 await asyncio.to_thread(shutil.rmtree, path, ignore_errors=True)
+
+    async def divide_result(self, folder: ResultFolder, execution: Execution, vote_on: tuple[str, ...]) -> Execution:
+        """Set apart what the vote does not cover, if the job has the patterns `vote_on`."""
+        if not vote_on:
+            return execution
+        try:
+            return await asyncio.to_thread(divide_execution, execution, vote_on, folder.path)
+        except OSError as error:
+            raise self._to_refusal(error) from None
 
     async def store_large_files(
         self, folder: ResultFolder, opened: OpenedInput, execution: Execution, sealed: Sealed, terms: KeepTerms

@@ -216,6 +216,7 @@ class Runs:
         if execution.status == "cancelled":
             return Ended(None)
         execution = meter.measured(execution) if meter and execution.status in FAILURES else execution
+        execution = await self.sealer.divide_result(folder, execution, guest.workspace.vote_on)
         sealed = tier.seal(job, place, opened, execution, self._node.ports.entropy.draw)
         self._storage.finish_reading(key)
         sealed = await self.sealer.store_large_files(folder, opened, execution, sealed, self._keep_terms(state))

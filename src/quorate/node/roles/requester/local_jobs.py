@@ -169,6 +169,7 @@ class OwnWorkers:
             else:
                 execution = await self._arrays.run(task, job.core.run_ms_most)
             self._usual_ms = (3 * self._usual_ms + execution.wall_ms) // 4
+            execution = await sealer.divide_result(folder, execution, guest.workspace.vote_on)
             sealed = tier.seal(job, place, opened, execution, self._node.ports.entropy.draw)
             terms = KeepTerms(compute_keep_until_ms(self._node))
             return await sealer.store_large_files(folder, opened, execution, sealed, terms)

@@ -27,6 +27,7 @@ from quorate.model.agreement import Agreement, Roster
 from quorate.model.outcome import Delivered, Outcome, Receipt, ending_of
 from quorate.model.responses.views import VERIFYING, JobView, NetworkView, NoteView, SpotMark
 from quorate.model.responses.waits import Wait
+from quorate.model.runs.trap import NO_MATCH, RunStatus
 from quorate.model.signing.identity import KeyBundle
 from quorate.model.signing.signed_statements import Proven, Signed
 from quorate.model.submission import Draw, Draws
@@ -272,6 +273,7 @@ def view_of(state: JobState, now_ms: Millis, *, notes: bool = True, wait: Wait |
         away=sum(bool(slot.away_ms) for slot in state.current.live) if state.stage == "round" else 0,
         has_split_vote=has_split_vote(state),
         wait=wait,
+        votes_on_files=job.core.votes_on_files,
     )
 
 
@@ -285,6 +287,8 @@ def marked(view: JobView, mark: SpotMark) -> JobView:
 def outcome_of(state: JobState) -> str:
     """Return the program's exit status as the members agreed on it, or "" if they have not agreed."""
     vote = state.verdict.vote if state.verdict else None
+    if vote and vote.status == RunStatus.ABORTED and state.value.core.votes_on_files:
+        return NO_MATCH
     return vote.status if vote else ""
 
 

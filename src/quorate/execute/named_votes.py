@@ -1,0 +1,131 @@
+"""Divides the outcome of a run into the part that members vote on, and the unchecked rest (docs/spec/named-votes.md).
+
+Nothing in the rest may influence the voted part. The sandbox has chosen the large files by the sizes of all files, so
+that choice is made again here, among the voted files alone.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from hashlib import sha256
+from pathlib import Path
+
+import msgspec
+
+from quorate.execute.engine import Execution
+from quorate.files.job_paths import name_of
+from quorate.guest.starter import RECORD
+from quorate.model.job_parts.dataset import DataFile
+from quorate.model.runs.large_files import (
+    INLINE_TOTAL_BYTES_MAX,
+    LARGE_RESULTS_FILE,
+    LargeFile,
+    LargeFiles,
+    select_large_paths,
+)
+from quorate.model.runs.output import UncheckedOutput
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.vote_patterns import VotePatterns
+from quorate.model.runs.workspace import RunFile, files_bytes
+from quorate.model.serialization.codec import decode, encode
+
+_Content = bytes | LargeFile
+
+
+class DividedExecution(Execution, frozen=True, kw_only=True):
+    """A run of which only named files are voted on. Its `files` are those, and its `output` and `log` are empty.
+    `unmatched` has the patterns for which a run that would have succeeded has left no file."""
+
+    vote_on: tuple[str, ...]
+    unmatched: tuple[str, ...]
+    unchecked: UncheckedOutput
+
+
+def divide_execution(execution: Execution, vote_on: tuple[str, ...], folder: str) -> DividedExecution:
+    """Divide a run by the job's patterns. `folder` holds the run's large files, and afterwards those of the voted part.
+    The function blocks, and raises OSError."""
+    contents = _list_contents(execution.files)
+    # The client decides from a script's record whether to accept the result, or to send more files. So a single
+    # provider must not be able to forge it.
+    record = [file for file in execution.files if file.path == RECORD]
+    patterns = VotePatterns(vote_on)
+    matching = {path: patterns.list_matching(name_of(path)) for path in contents}
+    voted = _arrange_voted({path: contents[path] for path in contents if matching[path]}, record, folder)
+    matched = {pattern for found in matching.values() for pattern in found}
+    has_succeeded = execution.status == RunStatus.SUCCESS
+    unmatched = tuple(pattern for pattern in vote_on if has_succeeded and pattern not in matched)
+    rest = {path: contents[path] for path in contents if not matching[path]}
+    room_bytes = INLINE_TOTAL_BYTES_MAX - files_bytes(voted) - len(execution.output)
+    changes = {
+        # A new status would change which votes the ledger counts, also in the blocks of earlier protocols.
+        "status": RunStatus.ABORTED if unmatched else execution.status,
+        "output": b"",
+        "log": b"",
+        "files": voted,
+    }
+    return DividedExecution(
+        **msgspec.structs.asdict(execution) | changes,
+        vote_on=vote_on,
+        unmatched=unmatched,
+        unchecked=_pack_unchecked(execution, rest, room_bytes, folder),
+    )
+
+
+def _list_contents(files: Sequence[RunFile]) -> dict[str, _Content]:
+    contents: dict[str, _Content] = {}
+    for file in files:
+        if file.path == LARGE_RESULTS_FILE:
+            contents |= {large.path: large for large in decode(file.content, LargeFiles).files}
+        elif file.path != RECORD:
+            contents[file.path] = file.content
+    return contents
+
+
+def _arrange_voted(contents: Mapping[str, _Content], record: Sequence[RunFile], folder: str) -> tuple[RunFile, ...]:
+    """Return the files of a result that has only these contents and this record."""
+    sizes = {path: _measure(content) for path, content in contents.items()}
+    large = select_large_paths(sizes, INLINE_TOTAL_BYTES_MAX - files_bytes(record)) if sizes else []
+    files = [RunFile(path, _read(contents[path], folder)) for path in contents.keys() - set(large)]
+    if large:
+        listed = tuple(_store(path, contents[path], folder) for path in large)
+        files.append(RunFile(LARGE_RESULTS_FILE, encode(LargeFiles(files=listed))))
+    return _sort((*files, *record))
+
+
+def _pack_unchecked(
+    execution: Execution, contents: Mapping[str, _Content], room_bytes: int, folder: str
+) -> UncheckedOutput:
+    """Return the output, the log, and the smallest files that fit into `room_bytes`. The others are only named."""
+    files = []
+    omitted = []
+    for path in sorted(contents, key=lambda path: (_measure(contents[path]), path)):
+        size_bytes = _measure(contents[path])
+        room_bytes -= size_bytes
+        if room_bytes >= 0:
+            files.append(RunFile(path, _read(contents[path], folder)))
+        else:
+            omitted.append(DataFile(path, size_bytes))
+    return UncheckedOutput(stdout=execution.output, stderr=execution.log, files=_sort(files), omitted=tuple(omitted))
+
+
+def _sort(files: Iterable[RunFile]) -> tuple[RunFile, ...]:
+    return tuple(sorted(files, key=lambda file: file.path))
+
+
+def _measure(content: _Content) -> int:
+    return content.size_bytes if isinstance(content, LargeFile) else len(content)
+
+
+def _read(content: _Content, folder: str) -> bytes:
+    return Path(folder, content.path).read_bytes() if isinstance(content, LargeFile) else content
+
+
+def _store(path: str, content: _Content, folder: str) -> LargeFile:
+    if isinstance(content, LargeFile):
+        return content
+    assert folder, "a result that exceeds the inline limit has a directory"
+    place = Path(folder, path)
+    place.parent.mkdir(parents=True, exist_ok=True)
+    with place.open("xb") as file:
+        file.write(content)
+    return LargeFile(path, len(content), sha256(content).digest())
