@@ -35,6 +35,12 @@ class DateNote(str):
     __slots__ = ()
 
 
+class RiskyQuestion(str):
+    """A question for `RunRequest.ask` to which only an explicit answer means yes."""
+
+    __slots__ = ()
+
+
 class StatusNote(str):
     """A status line that replaces the previous one, on a terminal only. An empty note clears the line."""
 

@@ -38,8 +38,8 @@ class RunRequest:
     same_processor: bool = False
     """For a native script: whether all providers must have processors from the same manufacturer."""
     container: bool = False
-    """Whether `program` is a saved image. `arguments` are then the whole command if they begin with a program, and
-    otherwise go to the image's entry point. Without them, the image's own command runs."""
+    """Whether `program` is an image: a saved one, or its name in a registry. `arguments` are then the whole command if
+    they begin with a program, and otherwise go to the image's entry point. Without them, its own command runs."""
     share_private_image: bool = False
     """Whether providers may read an image that its registry gives only to users who have logged in."""
     use_entrypoint: bool = False

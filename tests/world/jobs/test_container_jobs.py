@@ -67,7 +67,7 @@ def test_only_plain_files_that_a_sealed_command_names_travel_along() -> None:
 @pytest.mark.parametrize(
     ("options", "error", "words"),
     [
-        ({"container": "alpine:3.20"}, PolicyRefused, "registry; fix: run docker save alpine:3.20"),
+        ({"container": "alpine:3.20"}, PolicyRefused, "not a file; fix: .* pass docker://alpine:3.20"),
         ({"container": "missing.tar"}, UnreadableFile, "missing.tar"),
         ({"container": "su.tar"}, InvalidField, "outside the image"),
         ({"env": ("PATH=/bin",)}, InvalidField, "no program 'tool'"),

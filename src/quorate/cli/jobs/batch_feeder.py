@@ -7,6 +7,7 @@ batch, and is stored for `quorate status`. A small parent process starts the wor
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import os
 import signal
 import sys
@@ -43,6 +44,8 @@ def _redraft(batch: Batch, order: BatchOrder) -> FileDrafts:
         raise errors.UnreadableFile(f"{error.filename}: {error.strerror}", field="each", fix=SUBMIT_AGAIN) from None
     files = describe_files([run.file for run in runs])
     options = msgspec.convert(order.options, JobOptions, dec_hook=lambda _, value: Path(value))
+    if order.image:  # the user has agreed to send this digest, whatever its tag names now
+        options = dataclasses.replace(options, container=f"docker://{order.image.reference}", share_private_image=True)
     # The user has agreed to the files that are sent, and the stored digests show that they are still the same.
     drafts = draft_each(files, order.words, options, Path(order.results), here=False, has_consent=True)
     drafts.expect([run.digest for run in runs], order.settings)

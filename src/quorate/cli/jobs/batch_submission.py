@@ -42,6 +42,7 @@ from quorate.client.blocking import connect
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, Fitted
 from quorate.client.each.file_drafts import FileDrafts, find_files
 from quorate.client.each.file_results import open_results
+from quorate.client.records.draft_origin import image_as_data
 from quorate.crypto.digests import digest
 from quorate.market.amount_formatting import in_credits
 from quorate.model.runs.step_array import ELEMENTS_FOLDER
@@ -88,6 +89,7 @@ def submit_batch(words: Sequence[str], options: JobOptions, wanted: BatchOptions
             run_most_micro=compute_most_micro(fitted.quote),
             digest=name.hex(),
             settings=drafts.settings,
+            image=drafts.image,
         )
         if not output.json:
             _announce(fitted)
@@ -173,7 +175,7 @@ def _report_running(
 
 def _report(batch: Batch, label: str, line: str, output: OutputOptions) -> int:
     if output.json:
-        render.say_json(batch.read_progress())
+        render.say_json(msgspec.structs.asdict(batch.read_progress()) | image_as_data(batch.read_order().image))
         return 0
     render.note_field(label, line)
     render.note_field("next", f"quorate status {batch.id} --watch")
@@ -192,7 +194,7 @@ def quote_batch(words: Sequence[str], options: JobOptions, pattern: str, share: 
     if output.json:
         worst_ppb = compute_worst_ppb(quote.risk) if quote.risk else None
         totals = {"runs": count, "most_micro": most_micro, "worst_wrong_ppb": worst_ppb}
-        render.say_json(msgspec.structs.asdict(quote) | {"batch": totals})
+        render.say_json(msgspec.structs.asdict(quote) | {"batch": totals} | image_as_data(drafts.image))
         return 0
     render.say_field("batch", f"{render.plural(count, 'run')}, at most {in_credits(most_micro, rough=True)} together")
     render.say_field("each", run_summary.price_line(quote))

@@ -25,6 +25,7 @@ from quorate.client.drafting.request_to_job import builder_of, is_function, is_m
 from quorate.client.each.file_drafts import EachFile, FileDrafts, find_files
 from quorate.client.each.file_results import UNCHECKED_FOLDER, Ending, FileResults, open_results
 from quorate.client.each.file_runs import FileRuns
+from quorate.client.records.draft_origin import image_as_data
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
 from quorate.market.amount_formatting import in_credits
@@ -133,7 +134,8 @@ def _report(
         spent = {"elapsed_ms": elapsed_ms, "paid_micro": runs.paid_micro, "paid_before_micro": results.earlier_micro}
         rest = {"unchecked": {"directory": unchecked, "notes": results.notes}} if drafts.template.votes_on_files else {}
         state = "failed" if failed else "completed"
-        render.say_json({"state": state, "elements": elements, "files": saved_as_data(results.saved), **spent} | rest)
+        facts = {"state": state, "elements": elements, "files": saved_as_data(results.saved), **spent}
+        render.say_json(facts | rest | image_as_data(drafts.image))
     else:
         _note_other_results(drafts, (where.folder or Path()) / ELEMENTS_FOLDER)
         parts = [f"{len(drafts.files) - len(failed):,} of {render.plural(len(drafts.files), 'file')}"]

@@ -206,6 +206,7 @@ def request_of(options: JobOptions, words: Sequence[str], purpose: Purpose = "jo
         files=request.files or _named_by_command(options, arguments),
         same_processor=options.same_processor,
         container=bool(options.container),
+        share_private_image=options.share_private_image,
         use_entrypoint=options.use_entrypoint,
         entrypoint_files=() if options.file else _named_by_command(options, ["", *arguments[:1]]),
         repeatable=options.repeatable,

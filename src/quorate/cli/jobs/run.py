@@ -87,6 +87,7 @@ RUN_PAGE = epilogue(
     "quorate run train.py --hours 6 --cores 4 -- --epochs 20\nquorate run make figures\n"
     "quorate run words.wasm < book.txt > counts.txt\nquorate run main.go --dir notes --out results\n"
     'quorate run old.ipynb --as-of commit\nquorate run 01_clean.py --then "02_fit.R 1000" --then report.ipynb\n'
+    "quorate run --container registry.example.org/lab/bwa:0.7 -- bwa index genome.fa\n"
     "quorate run --container tool.tar -- tool in.svg\nquorate run classifier.onnx --input photo.npy\n"
     'quorate run search "river AND flood" --dir reports\nquorate run translate --arg to=de < treaty.txt',
     *REFUSALS,

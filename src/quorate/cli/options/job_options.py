@@ -75,6 +75,7 @@ FOR_FETCHING = Scope(
 FOR_STEPS = replace(FOR_SCRIPTS, modes=SCRIPTS & ~(Mode.EACH | Mode.WASM_BUNDLE), deferred=Mode.WASM_BUNDLE)
 FOR_PACKAGES = replace(FOR_STEPS, modes=FOR_STEPS.modes | Mode.EACH)
 FOR_CONTAINERS = Scope(PROGRAMS, ignored=SPLITS, invalid=PROJECTS, fixes={PROJECTS: "omit {option}"})
+FOR_IMAGES = Scope(PROGRAMS, requires="container", is_before_program=True)
 FOR_MODULES = Scope(PROGRAMS, deferred=PROJECTS | SPLITS)
 FOR_PROFILE = Scope(PROGRAMS | PROJECTS | SPLITS, excludes=("container",))
 FOR_CORES = Scope(SCRIPTS, only={Mode.CONTRACT | SPLITS: lambda count: count == 1}, excludes=("cpu_cores",))
@@ -212,9 +213,13 @@ class JobOptions(TableOptions):
     octave: Annotated[bool, Parameter(group=WHAT), replace(FOR_SCRIPTS, is_before_program=True)] = False
     """Run .m files with Octave, because a job cannot have MATLAB. Results may differ."""
     container: Annotated[str, Parameter(group=WHAT), Scope(PROGRAMS, invalid=PROJECTS, fixes=NOT_A_SCRIPT)] = ""
-    """Run in this saved image (from docker save, or an OCI archive). PROGRAM is then a command in it, or the first
-    argument of its entry point (default: the image's own command). Without --file and --dir, the files in the current
-    directory that the command names are encrypted and sent."""
+    """Run in this image: a file from docker save, an OCI archive, or HOST/NAME:TAG or docker://NAME, which is pulled
+    with skopeo. PROGRAM is then a command in it, or the first argument of its entry point (default: the image's own
+    command). Without --file and --dir, the files in the current directory that the command names are encrypted and
+    sent."""
+    share_private_image: Annotated[bool, Parameter(group=WHAT), FOR_IMAGES] = False
+    """Send an image that needs a login, without asking. Providers can read it, and with --public everyone on the
+    network can. Put it before PROGRAM."""
     use_entrypoint: Annotated[bool, Parameter(group=WHAT), replace(FOR_CONTAINERS, is_before_program=True)] = False
     """Give the arguments to the image's entry point even if they begin with a program, as Docker does. Put it before
     PROGRAM."""

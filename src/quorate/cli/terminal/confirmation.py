@@ -10,6 +10,7 @@ from collections.abc import Callable, Sequence
 
 from quorate.client.formatting.units import printable
 from quorate.files.file_formatting import quote_words
+from quorate.files.user_notes import RiskyQuestion
 
 typed: list[str] = []
 """The current command's arguments. `sys.argv` is wrong in a warm process, which is preloaded before the command."""
@@ -79,6 +80,7 @@ def _find_terminal() -> int | None:
 
 
 def _is_yes(fd: int, default: bool, question: str) -> bool:
+    default = default and not isinstance(question, RiskyQuestion)
     hint = f" [{'Y/n' if default else 'y/N'}] "
     valid = ("", "y", "yes", "n", "no")
     answer = _read_answer(

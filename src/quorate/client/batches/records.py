@@ -19,6 +19,7 @@ import msgspec
 from quorate import errors
 from quorate.api.error_codes import error_named, problem_of
 from quorate.client.keys.keyring import keyring_of
+from quorate.client.records.draft_origin import PulledImage
 from quorate.client.wall_clock import now_ms
 from quorate.files.private import lack_of_room, make_private_folder
 from quorate.home.config import home_folder
@@ -77,6 +78,8 @@ class BatchOrder(msgspec.Struct, frozen=True, kw_only=True):
     function: str = ""
     digest: str = ""
     settings: str = ""
+    image: PulledImage | None = None
+    """The image from a registry with which the batch began. Its tag may have changed since."""
 
 
 class StoredError(msgspec.Struct, frozen=True):

@@ -7,7 +7,6 @@ import contextlib
 import io
 import json
 import os
-import re
 import shlex
 import shutil
 import stat
@@ -25,7 +24,7 @@ from cachetools import LRUCache
 from quorate import __version__
 from quorate.client.drafting.input_sources import content_of
 from quorate.crypto.digests import blob_digest, stream_digest
-from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused, TooLarge, UnreadableFile, WorldError
+from quorate.errors import ContradictoryOptions, InvalidField, TooLarge, UnreadableFile, WorldError
 from quorate.execute.containers.archive import FIELD, PIECE_BYTES, SavedImage, entries, read_image, wrap_archive_errors
 from quorate.execute.containers.layers import PRELOAD, WORK, LayerFile, RootTree
 from quorate.execute.containers.task import (
@@ -51,9 +50,7 @@ from quorate.scripts.job_files import CONTAINER_INPUT_LIMIT, LARGE_CONTAINER_INP
 from quorate.scripts.request import RunRequest
 
 USUAL_ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/tmp"}
-REGISTRY_NAME = re.compile(r"[a-z0-9][\w./:@-]*")
 SCRIPT_SUFFIXES = ("", ".sh", ".bash")
-ARCHIVE_SUFFIXES = (".tar", ".gz", ".tgz", ".zst", ".oci")
 UNPINNED_NOTE = "sees the real clock and real random numbers"
 PIECES_MAX = 128
 """Only this many pieces of an executable are inspected, because they are held in memory."""
@@ -85,7 +82,7 @@ def container_start(request: RunRequest) -> ContainerStart:
             field="data",
             fix=f"send up to {CONTAINER_INPUT_LIMIT} with --file or --dir; for more, {LARGE_CONTAINER_INPUT}",
         )
-    image = check_image(_image_path(os.fspath(request.program)), request.note)
+    image = check_image(Path(request.program), request.note)
     if image.tree.hidden_files:
         request.note(ImportantNote(_describe_hidden_files(image.tree.hidden_files)))
     own = {name: value for name, _, value in (entry.partition("=") for entry in image.settings.environment)}
@@ -206,16 +203,6 @@ def _image_folder(image: SavedImage, tree: RootTree, given: Sequence[str], note:
     if image.working_dir.strip("/") not in ("", WORK):
         note(f"the command starts in /{WORK}, not in the image's WORKDIR {image.working_dir[:80]!r}")
     return ""
-
-
-def _image_path(name: str) -> Path:
-    if not os.path.lexists(name) and REGISTRY_NAME.fullmatch(name) and not name.endswith(ARCHIVE_SUFFIXES):
-        raise PolicyRefused(
-            f"{name} is not a file, and Quorate does not pull images from a registry",
-            field=FIELD,
-            fix=f"run docker save {name} -o tool.tar, then pass --container tool.tar",
-        )
-    return Path(name)
 
 
 def _list_places(name: str, search_path: str, start: str) -> list[str]:

@@ -31,7 +31,7 @@ from quorate.client.drafting.script_runtimes import (
 )
 from quorate.client.drafting.seeds import with_hidden_seed
 from quorate.client.drafting.unsent_files import origin_of, send_unsent
-from quorate.client.records.draft_origin import SeedKind
+from quorate.client.records.draft_origin import PulledImage, SeedKind
 from quorate.client.script_variants import ScriptVariants
 from quorate.errors import BadScript, ContradictoryOptions, InvalidField, NotWasm, UnreadableFile
 from quorate.execute.functions.task import NAME
@@ -84,7 +84,8 @@ PYTHONS = ("python", "python3")
 class Runnable(NamedTuple):
     """A builder whose program is set. `name` is the program's first argument, and `files`, such as a script, are sent
     with it. A `pure` program needs no workspace. Scripts have `steps`; with `has_runtime_choice`, their runtime is not
-    chosen yet, so `files` lacks their packages. `image` holds a container's image if that is large."""
+    chosen yet, so `files` lacks their packages. `image` holds a container's image if that is large, and
+    `pulled` describes an image from a registry."""
 
     builder: Builder
     name: str
@@ -93,6 +94,7 @@ class Runnable(NamedTuple):
     steps: tuple[JobStep, ...] = ()
     has_runtime_choice: bool = False
     image: tuple[LocalFile, ...] = ()
+    pulled: PulledImage | None = None
 
 
 def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder:
@@ -108,6 +110,8 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
         request, runnable = _container(request)
     elif request.use_entrypoint:
         raise InvalidField("only a container has an entry point", field="use-entrypoint", fix="omit this option")
+    elif request.share_private_image:
+        raise InvalidField("only a container has an image", field="share-private-image", fix="omit this option")
     elif request.repeatable:
         raise InvalidField(
             "only a container needs --repeatable",
@@ -146,6 +150,7 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
         origin = msgspec.structs.replace(
             origin, sent=sent, job=job, writes=tuple(writes), left_out=tuple(sieve.left_out), seed_kind=seed_kind
         )
+        origin = msgspec.structs.replace(origin, image=runnable.pulled)
         is_call = any(step.kind == "function" for step in runnable.steps)
         builder.drafted(origin, partial(send_unsent, request, workspace, script, is_function=is_call), lanes, request)
     if request.cores is not None:
@@ -344,7 +349,12 @@ def _note_unsent(request: RunRequest, workspace: Workspace) -> None:
 def _container(request: RunRequest) -> tuple[RunRequest, Runnable]:
     """Return the request with the image's arguments and environment added, and the container's program."""
     from quorate.client.drafting.containers import container_start  # tarfile and gzip are slow to import
+    from quorate.client.drafting.registry_images import find_reference, pull_image
 
+    pulled = None
+    if reference := find_reference(os.fspath(request.program)):
+        pulled, archive = pull_image(reference, request)
+        request = replace(request, program=archive)
     with advise_for_container(request.container):
         start = container_start(request)
     request.note(
@@ -354,7 +364,7 @@ def _container(request: RunRequest) -> tuple[RunRequest, Runnable]:
     usual = min(start.choices, key=lambda choice: is_revised(choice[0]))
     builder = Builder().any_program(*start.choices).program(*usual)
     name, *arguments = start.request.arguments
-    return replace(start.request, arguments=arguments), Runnable(builder, name, image=start.local_files)
+    return replace(start.request, arguments=arguments), Runnable(builder, name, image=start.local_files, pulled=pulled)
 
 
 def _starts_command(request: RunRequest) -> bool:

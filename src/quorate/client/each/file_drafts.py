@@ -126,6 +126,7 @@ class FileDrafts:
     ) -> None:
         self.files = files
         self.template = template
+        self.image = template.origin.image if template.origin else None
         self._request = request
         self._builder = builder
         self._draft_script = draft_script

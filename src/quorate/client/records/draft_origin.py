@@ -17,6 +17,25 @@ SeedKind: TypeAlias = Literal["known", "derived", "fresh"]
 """known: set by the user, or public. derived: computed from the job's files. fresh: random."""
 
 
+class PulledImage(msgspec.Struct, frozen=True, kw_only=True):
+    """An image from a registry. `name` is what the user has typed, and `digest` identifies the manifest of the image
+    that was taken. `platform` is set if the name has images for several processors."""
+
+    name: str
+    repository: str
+    digest: str
+    platform: str = ""
+
+    @property
+    def reference(self) -> str:
+        return f"{self.repository}@{self.digest}"
+
+
+def image_as_data(image: PulledImage | None) -> dict[str, object]:
+    """Return the fields for --json that describe a pulled image."""
+    return {"image": msgspec.structs.asdict(image)} if image else {}
+
+
 class Origin(msgspec.Struct, frozen=True, kw_only=True):
     """Where a job was drafted, and what was sent with it.
 
@@ -59,13 +78,15 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
     NAME" or "program NAME") that show a need for it."""
     unchecked_imports: tuple[str, ...] = ()
     """The modules that the steps always import. Set if the job copies a whole environment, which may lack them."""
+    image: PulledImage | None = None
+    """The container's image, if it came from a registry."""
 
     @property
     def is_native(self) -> bool:
         return self.packages is not None
 
     def runtime_as_data(self) -> dict[str, object]:
-        return {"runtime": "native", "packages": self.packages} if self.is_native else {}
+        return {"runtime": "native", "packages": self.packages} if self.is_native else image_as_data(self.image)
 
 
 def format_arguments(arguments: Sequence[str]) -> str:
