@@ -106,9 +106,9 @@ def test_unchecked_files_replace_nothing_and_follow_no_link(tmp_path: Path, monk
 
     async def examine(world: World, result: Result) -> None:
         assert result.unchecked is not None
-        kept = keep_unchecked(result.unchecked, None, "rest")
+        kept = keep_unchecked(result.unchecked, None, "", "rest")
         assert "conftest.py, which your tools might run" in kept.list_notes()[0]
-        assert "is a link" in keep_unchecked(result.unchecked, None, "link").problem
+        assert "is a link" in keep_unchecked(result.unchecked, None, "", "link").problem
 
     work = tmp_path / "work"
     (work / "rest/files").mkdir(parents=True)

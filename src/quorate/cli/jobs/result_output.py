@@ -148,7 +148,7 @@ async def write_result(
     # Save the files before printing, because a reader such as `head` may close the pipe and end this command.
     notes = record.notes()  # take them before saving, or saved files would look like missing inputs
     saved = await save_with_progress(files_of(parts), partial(where.save_files, record, parts), json=output.json)
-    rest = keep_unchecked(found.unchecked, where.folder, f"unchecked-{found.job[:8]}") if found.unchecked else None
+    rest = keep_unchecked(found.unchecked, where.folder, "unchecked-", found.job) if found.unchecked else None
     if rest:
         facts |= {"unchecked": rest.as_data()}
         notes += rest.list_notes()

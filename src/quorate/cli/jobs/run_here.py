@@ -215,7 +215,7 @@ def deliver_local_run(
         publish = _publish_early(publish)
     saved = _save(parts, where, record) if where.saves_files else []
     if parts[0].unchecked:
-        rest = keep_unchecked(parts[0].unchecked, where.folder, "unchecked-here")
+        rest = keep_unchecked(parts[0].unchecked, where.folder, "unchecked-", "")
         facts |= {"unchecked": rest.as_data()}
         notes += filter(None, (rest.describe(), *rest.list_notes()))
     if where.stdout is not None:

@@ -76,6 +76,11 @@ FOR_STEPS = replace(FOR_SCRIPTS, modes=SCRIPTS & ~(Mode.EACH | Mode.WASM_BUNDLE)
 FOR_PACKAGES = replace(FOR_STEPS, modes=FOR_STEPS.modes | Mode.EACH)
 FOR_CONTAINERS = Scope(PROGRAMS, ignored=SPLITS, invalid=PROJECTS, fixes={PROJECTS: "omit {option}"})
 FOR_IMAGES = Scope(PROGRAMS, requires="container", is_before_program=True)
+FOR_NAMED_VOTES = Scope(
+    PROGRAMS,
+    is_before_program=True,
+    fixes={PROJECTS: "omit {option}, or run the script as an ordinary job; with --each, add --away"},
+)
 FOR_MODULES = Scope(PROGRAMS, deferred=PROJECTS | SPLITS)
 FOR_PROFILE = Scope(PROGRAMS | PROJECTS | SPLITS, excludes=("container",))
 FOR_CORES = Scope(SCRIPTS, only={Mode.CONTRACT | SPLITS: lambda count: count == 1}, excludes=("cpu_cores",))
@@ -268,7 +273,7 @@ class JobOptions(TableOptions):
     repeatable: Annotated[bool, Parameter(group=CHECKED), FOR_CONTAINERS] = False
     """Let providers vote on a container's result. The clock and random numbers are fixed for programs that use
     glibc."""
-    vote_on: Annotated[tuple[str, ...], Parameter(group=CHECKED), Scope(PROGRAMS, is_before_program=True)] = ()
+    vote_on: Annotated[tuple[str, ...], Parameter(group=CHECKED), FOR_NAMED_VOTES] = ()
     """Vote only on the exit code and on the files that match this pattern, such as 'out/*.bam', for a container or a
     native script. All other output comes from one provider, and is saved in unchecked-JOB/. It implies --repeatable.
     Repeatable; put it before PROGRAM."""

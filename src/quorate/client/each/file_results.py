@@ -119,8 +119,8 @@ class FileResults:
 
     def _keep_unchecked(self, file: EachFile, unchecked: Unchecked, job: str) -> None:
         """Save what a run has left unchecked. Each job gets a directory of its own, because nothing is replaced."""
-        folder = f"{UNCHECKED_FOLDER}{file.folder.removeprefix(ELEMENTS_FOLDER)}/{job[:8] or 'here'}"
-        kept = keep_unchecked(unchecked, self._out, folder)
+        prefix = f"{UNCHECKED_FOLDER}{file.folder.removeprefix(ELEMENTS_FOLDER)}/"
+        kept = keep_unchecked(unchecked, self._out, prefix, job)
         self.notes += (printable(f"for {file.name}: {line}") for line in kept.list_notes())
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+from itertools import count
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -27,13 +29,13 @@ class SavedUnchecked(NamedTuple):
         if unchecked.is_missing:
             return ""
         names = [name for name, data in (("the log", unchecked.log), ("the printed output", unchecked.output)) if data]
-        count = len(unchecked.files) + len(unchecked.omitted)
-        if count:
-            names.append(plural(count, "other file"))
+        others = len(unchecked.files) + len(unchecked.omitted)
+        if others:
+            names.append(plural(others, "other file"))
         if not names:
             return "one provider reports no other output, which is unchecked" if unchecked.provider else ""
         subject = " and ".join(filter(None, (", ".join(names[:-1]), names[-1])))
-        verb = "are" if len(names) > 1 or count > 1 else "is"
+        verb = "are" if len(names) > 1 or others > 1 else "is"
         state = "one provider's, and unchecked" if unchecked.provider else "what a vote would leave unchecked"
         is_saved = any(file.how != "withheld" for file in self.saved)
         return f"{subject} {verb} {state}" + (f", in {self.folder}/" if is_saved else "")
@@ -64,9 +66,13 @@ class SavedUnchecked(NamedTuple):
         }
 
 
-def keep_unchecked(unchecked: Unchecked, out: Path | None, name: str) -> SavedUnchecked:
-    """Save the unchecked part in the directory `name`, which is in `out` or else in the current directory."""
-    folder = (out or Path()) / name
+def keep_unchecked(unchecked: Unchecked, out: Path | None, prefix: str, job: str) -> SavedUnchecked:
+    """Save the unchecked part in a directory of its own, which is in `out` or else in the current directory. Its path
+    is `prefix` and the start of the job's id. A local run has no `job`, and gets the first free number."""
+    root = out or Path()
+    numbered = (f"{prefix}here-{number}" for number in count(1))
+    name = prefix + job[:8] if job else next(name for name in numbered if not os.path.lexists(root / name))
+    folder = root / name
     try:
         return SavedUnchecked(unchecked, folder, save_unchecked(unchecked, out, f"{name}/"))
     except QuorateError as error:  # one provider must not be able to make a voted job fail
