@@ -64,7 +64,7 @@ PYTHON_PAGES = {
     "functions": ("Functions as jobs", "job JobFunction FunctionCalls FunctionFailed progress save saved stopping"),
     "client": ("The client", "connect aconnect Quorate Client"),
     "builder": ("Building a job", "Job Builder ResourceLimits Demands Policy Draft"),
-    "results": ("Results and receipts", "Result JobView Quote Receipt verify_evidence"),
+    "results": ("Results and receipts", "Result Unchecked JobView Quote Receipt verify_evidence"),
     "models": ("Models", "Models Answer Split"),
     "services": ("Services", "Services"),
     "teams": ("Tenants, grants and teams", "Access GrantsClient TeamClient"),

@@ -103,7 +103,8 @@ RULES: Mapping[int, Rules] = {
     14: _THIRTEENTH,
 }
 """Protocol 11 changes no rule of a transaction that existed before. It adds the handover of a sequencer, and native
-services. Protocol 14 adds the field `Timeouts.wait_ms`. The rules of a released protocol never change."""
+services. Protocol 14 adds the fields that are marked with it, and `UncheckedOutput`. The rules of a released protocol
+never change."""
 
 
 def rules_among(protocols: Iterable[int]) -> Rules:

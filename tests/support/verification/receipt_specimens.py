@@ -50,6 +50,7 @@ from quorate.model.offer import ON_RAY, FunctionOffer, TierPrice, prices_of
 from quorate.model.outcome import Receipt
 from quorate.model.payments.channel import Voucher
 from quorate.model.runs.tensors import TENSORS
+from quorate.model.sentences.sentence_wording import CARRIED
 from quorate.model.serialization.codec import decode, encode
 from quorate.model.signing.identity import Suite
 from quorate.model.signing.signed_statements import Signed
@@ -101,6 +102,7 @@ def specimens() -> Iterator[Specimen]:
         of_other_settlers,
         of_other_jobs,
         of_native_jobs,
+        of_named_votes,
         of_cases,
         of_functions,
         of_splits,
@@ -216,6 +218,15 @@ def of_native_jobs() -> Iterator[Specimen]:
         "split_vote_before_a_failure": {0: "wrong", 1: "fail", 3: "fail"},
     }.items():
         yield Specimen(name, town.receipt(town.run(town.job(quorum(3), program=script), votes)))
+
+
+def of_named_votes() -> Iterator[Specimen]:
+    image = replace(Town(providers=1).core(TRUST).program, kind="container", entry="amd64", profile="repeatable")
+    town = Town(providers=3, offer={"capabilities": image.capabilities})
+    receipt = town.receipt(town.run(town.job(quorum(3), private=True, program=image, votes_on_files=True)))
+    yield Specimen("named_vote", receipt)
+    silent = tuple(line for line in receipt.trust if line != CARRIED["named_files"])
+    yield Specimen("an_unchecked_part_is_hidden", replace(receipt, trust=silent), STEP["trust"], "named_vote")
 
 
 def of_cases() -> Iterator[Specimen]:
