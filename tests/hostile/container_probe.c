@@ -11,7 +11,10 @@
 #include <sys/prctl.h>
 #include <sys/shm.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
+#include <sys/sysmacros.h>
+#include <sys/xattr.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -49,12 +52,36 @@ static void attempts(void) {
     TRY(open("/proc/1/root/../etc/passwd", O_RDONLY));
 }
 
+/* What a writable root must not allow either. */
+static void root_attempts(void) {
+    char value[64];
+    struct stat facts;
+    mkdir("/made", 0755);
+    TRY(mknod("/disk", S_IFBLK | 0600, makedev(254, 0)));
+    TRY(mknod("/memory", S_IFCHR | 0600, makedev(1, 1)));
+    TRY(mknod("/whiteout", S_IFCHR | 0600, makedev(0, 0)));
+    TRY(chown("/made", 0, 0));
+    TRY(setxattr("/made", "trusted.overlay.redirect", "/../..", 6, 0));
+    TRY(getxattr("/made", "trusted.overlay.opaque", value, sizeof value));
+    /* Newer kernels store these under another name, so only their effect tells. */
+    setxattr("/made", "user.overlay.redirect", "/bin", 4, 0);
+    TRY(stat("/made/busybox", &facts));
+    TRY(syscall(SYS_mount, "none", "/made", "tmpfs", 0, 0));
+    TRY(chroot("/made"));
+    TRY(link("/bin/busybox", "/work/linked"));
+    TRY(rename("/work", "/moved"));
+    TRY(rename("/proc", "/moved"));
+    TRY(stat("/../root-changes", &facts));
+}
+
 int main(int count, char **words) {
     pthread_t thread;
     int pair[2], made = 0, child;
     if (count == 1) {
         for (int descriptor = 3; descriptor < 64; descriptor++) TRY(fcntl(descriptor, F_GETFD));
         attempts();
+    } else if (!strcmp(words[1], "root")) {
+        root_attempts();
     } else if (!strcmp(words[1], "forks")) {
         while (made < 1000 && (child = fork()) >= 0) child ? made++ : pause();
         printf("%d", made);

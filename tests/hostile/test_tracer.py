@@ -30,7 +30,9 @@ def attempt(action):
         return "refused"
     return "allowed"
 """
-TERMS = SimpleNamespace(job="", memory_bytes_max=64 * MIB, fuel_max=10**9, run_ms_max=1000, output_bytes_max=MIB)
+TERMS = SimpleNamespace(
+    job="", kind="native", memory_bytes_max=64 * MIB, fuel_max=10**9, run_ms_max=1000, output_bytes_max=MIB
+)
 FILLS = "open('a', 'wb').write(bytes(2**25))\nfor n in range(9): open(f'/tmp/{n}', 'wb').write(bytes(2**24))\n"
 SPINS = "while True: pass"
 

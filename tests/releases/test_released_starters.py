@@ -46,7 +46,7 @@ def test_the_names_that_the_client_takes_from_the_live_starter_hold_in_each_rele
 def test_a_full_offer_has_room_for_all_editions_and_functions(editions, monkeypatch):
     """Released nodes refuse an offer with more than 48 capabilities, including its functions. Models, secret shares and
     the enclave take one each, and containers six. Each native edition takes two, of which one names the processor's
-    vendor, and its starter takes one for each runtime in WebAssembly."""
+    vendor, and its starter takes one for each runtime in WebAssembly. The capabilities of later releases give way."""
     starters = known_starters.load_starters()
     if editions > len(EDITIONS):
         following = replace(list(starters.values())[-1], head="# the next starter")
@@ -57,14 +57,17 @@ def test_a_full_offer_has_room_for_all_editions_and_functions(editions, monkeypa
     needed = (*selftest.tested_words(), *(f"other:{number}" for number in range(3 + 6 + 2 * editions)))
     needed += tuple(variant.capability for variant in variants if not variant.preloading)
     preloaded = tuple(variant.capability for variant in variants if variant.preloading)
+    later = ("container:amd64 v3", "pinned_container:amd64 v3 0123456789abcdef", "disk:native", "disk:container")
     functions = [FunctionOffer(f"f{n}", bytes(32), bytes(32), True, prices_of()) for n in range(FUNCTIONS_MAX)]
 
-    offer = _with_capabilities(listing(1, functions=tuple(functions)).offer, needed + preloaded)
+    offer = _with_capabilities(listing(1, functions=tuple(functions)).offer, needed + later + preloaded)
 
     assert decode(encode(offer), Offer) == offer
     assert {*needed, *(function.capability for function in functions)} <= set(offer.capabilities)
-    assert len(offer.capabilities) == min(48, len(needed) + len(preloaded) + FUNCTIONS_MAX)
-    assert _with_capabilities(replace(offer, functions=()), needed + preloaded).capabilities == needed + preloaded
+    assert len(offer.capabilities) == min(48, len(needed) + len(later) + len(preloaded) + FUNCTIONS_MAX)
+    assert later[0] in offer.capabilities
+    everything = needed + later + preloaded
+    assert _with_capabilities(replace(offer, functions=()), everything).capabilities == everything
 
 
 def test_the_newest_edition_runs_the_live_starter():

@@ -73,6 +73,7 @@ from quorate.client.user_text.friend_names import node_named
 from quorate.client.user_text.user_warnings import warn_if_refuted
 from quorate.crypto.checkpoints import ValidatorHistory
 from quorate.crypto.digests import body_digest
+from quorate.execute.kinds import is_large_container
 from quorate.home.config import home_folder, load_genesis
 from quorate.home.paths import FIRST_JOBS, spans_machines
 from quorate.language.host import Call
@@ -311,10 +312,23 @@ class Client(ProductNamespaces):
             CohortTooLarge: Too few providers can run the job.
         """
         (draft,) = await self.placer.placed([await self.lanes.chosen(draft)])
-        fitting = self._fit_to_offers(draft)
+        fitting = self._fit_to_node(draft)
         return await (
             affordable(self.api, self.parties.requester, fitting, self.quote) if may_shrink(draft) else fitting
         )
+
+    async def _fit_to_node(self, draft: Draft) -> Fitted:
+        """Fit the draft. A node of release 0.6.0 refuses a container's large files even if providers offer them."""
+        try:
+            return await self._fit_to_offers(draft)
+        except (errors.AboveCap, errors.ContradictoryOptions) as error:
+            if error.field not in ("data", "memory_bytes", "output_bytes"):
+                raise
+            if (older := draft.without_large_container()) is not draft:
+                return await self._fit_to_offers(older)
+            if error.field == "data" and is_large_container(draft.program):
+                error.fix = "restart your node with release 0.7.0, or pass --here"
+            raise
 
     async def _fit_to_offers(self, draft: Draft) -> Fitted:
         if not draft.is_here and (draft.left_open or draft.choices):

@@ -158,7 +158,7 @@ class ProgramKind:
         return 0
 
     def is_revised(self, program: Program) -> bool:
-        """Return whether the program is a container with the flag `v2`: a user name, /var/tmp and large images."""
+        """Return whether the program is a container of version 2 or later, which may have a large image."""
         return False
 
     def is_bare(self, program: Program) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from quorate.errors import ContradictoryOptions
 from quorate.execute.kinds import kind_of
 from quorate.model.job import JobCore
-from quorate.model.program import Program
+from quorate.model.program import CONTAINER, PINNED_CONTAINER, Program
 from quorate.model.runs.large_files import INLINE_TOTAL_BYTES_MAX
 from quorate.model.units import KIB, MIB
 from quorate.privacy.tier import Tier
@@ -36,7 +36,7 @@ def require_returnable_output(core: JobCore) -> None:
     """
     if core.limits.output_bytes > INLINE_TOTAL_BYTES_MAX and not allows_large_results(core):
         raise ContradictoryOptions(
-            "only a single native job that is sealed or public can return large files",
+            "only a single native job or container that is sealed or public can return large files",
             field="output_bytes",
             limit=f"{INLINE_TOTAL_BYTES_MAX // MIB} MiB",
             fix=f"lower --output-kib to {INLINE_TOTAL_BYTES_MAX // KIB}, or {_suggest_options(core)}",
@@ -61,6 +61,8 @@ def _suggest_options(core: JobCore) -> str:
         return "omit --privacy and --metadata"
     if kind_of(core.program).has_wheels:
         return "use providers with a newer Quorate than 0.3.0"
+    if core.program.kind in (CONTAINER, PINNED_CONTAINER):
+        return "use the entry with the flag v3"
     return "use --runtime native"
 
 

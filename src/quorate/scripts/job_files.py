@@ -11,31 +11,18 @@ import shlex
 import stat
 import unicodedata
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 from typing import NamedTuple, TypeAlias
 
-from quorate.errors import InvalidField, ReplaceFix, TooLarge, UnreadableFile, quote_word
+from quorate.errors import InvalidField, TooLarge, UnreadableFile, quote_word
 from quorate.files.tilde import expanded
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.runs.workspace import FILES_MAX, RunFile, path_problem
-from quorate.model.units import MIB
 from quorate.scripts.excluded_files import Sieve
 
 Named: TypeAlias = str | os.PathLike[str]
 """A path, or a string of the form NAME=PATH."""
 AS_ARCHIVE = "pack them into one archive, send that once with `quorate data add PATH`, then use --data NAME"
-CONTAINER_INPUT_LIMIT = f"{INPUT_BYTES_MAX // MIB} MiB in {FILES_MAX:,} files"
-LARGE_CONTAINER_INPUT = (
-    "pack the files into a compressed archive, split them over several jobs with --each, or copy them into the image "
-    "if they are no secret, because the image is not sealed"
-)
-
-
-def advise_for_container(is_container: bool) -> AbstractContextManager[None]:
-    """Replace the usual advice for too much input, which is a data set, because a container cannot read one."""
-    fix = f"a container takes at most {CONTAINER_INPUT_LIMIT}, and no data set: {LARGE_CONTAINER_INPUT}"
-    return ReplaceFix(TooLarge, fix=fix, fields=("file", "dir", "input")) if is_container else nullcontext()
 
 
 class FoundFile(NamedTuple):

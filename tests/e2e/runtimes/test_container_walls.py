@@ -24,14 +24,17 @@ from quorate.execute import landlock
 from quorate.execute.containers import roots as image_roots
 from quorate.execute.containers.engine import Containers, diagnose_containers
 from quorate.execute.containers.packing import oci_archive
-from quorate.execute.containers.task import ContainerTask, LargeImage, container_entry
+from quorate.execute.containers.task import IMAGE_PATH, ContainerTask, LargeImage, container_entry
 from quorate.execute.engine import Execution, Limits
 from quorate.execute.packages.cache import LIMIT_VARIABLE
 from quorate.execute.sandbox.command import LAYERS, PROCESSES_MAX
 from quorate.execute.sandbox.selftest import probe_isolation
+from quorate.execute.sandbox.stray_files import REMARK
 from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.execute.worker_jail import machine_name
 from quorate.model.job_parts.dataset import BLOCK_BYTES, DataFile, DataSet, chunk_count
+from quorate.model.program import REPEATABLE
+from quorate.model.runs.large_files import LocalFile
 from quorate.model.runs.workspace import NO_WORKSPACE, RunFile
 from quorate.model.units import MIB
 
@@ -43,12 +46,14 @@ class Machine(NamedTuple):
     runner: asyncio.Runner
     containers: Containers
     image: bytes
+    version: int = 1
 
     def task(self, script: str, name: str = "sh", **limits: int) -> ContainerTask:
         return ContainerTask(
             id=b"job",
             module=self.image,
             digest=blob_digest(self.image),
+            entry=container_entry("amd64", version=self.version),
             args=("-c", script),
             stdin=b"typed",
             limits=Limits(**{"fuel": 10**12, "memory_bytes": 32 * MIB, "output_bytes": 10_000, **limits}),
@@ -73,23 +78,35 @@ def machine(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Machine]:
         runner.run(containers.close())
 
 
-def test_new_and_changed_files_come_back_and_the_next_guest_finds_none(machine: Machine) -> None:
-    done = machine.run("cat; echo $A > /dev/stderr; sort in/a.txt > in/b; echo > notes; : >/tmp/x >/dev/shm/x; exit 3")
+@pytest.fixture(params=[1, 3])
+def jail(machine: Machine, request: pytest.FixtureRequest) -> Machine:
+    """The machine with a read-only root, and with a writable one."""
+    return machine._replace(version=request.param)
+
+
+@pytest.fixture
+def writable(machine: Machine) -> Machine:
+    return machine._replace(version=3)
+
+
+def test_new_and_changed_files_come_back_and_the_next_guest_finds_none(jail: Machine) -> None:
+    done = jail.run("cat; echo $A > /dev/stderr; sort in/a.txt > in/b; echo > notes; : >/tmp/x >/dev/shm/x; exit 3")
     assert (done.status, done.exit_code, done.output, done.log) == ("nonzero_exit", 3, b"typed", b"b=c\n")
     assert done.files == (RunFile("in/b", b"a\nb\n"), RunFile("notes", b"\n"))
-    assert machine.run("ls /tmp; ls /dev/shm; ls in; cat notes").output == b"a.txt\nold"
+    assert jail.run("ls /tmp; ls /dev/shm; ls in; cat notes").output == b"a.txt\nold"
 
 
-def test_no_link_or_pipe_is_followed_to_a_result(machine: Machine) -> None:
-    done = machine.run("ln -s /etc/passwd a; ln -s /etc b; mkfifo c; : > $'\\xff'; mkdir d; echo > d/e; chmod 0 d/e d")
+def test_no_link_or_pipe_is_followed_to_a_result(jail: Machine) -> None:
+    done = jail.run("ln -s /etc/passwd a; ln -s /etc b; mkfifo c; : > $'\\xff'; mkdir d; echo > d/e; chmod 0 d/e d")
     assert done.files == (RunFile("d/e", b"\n"),)
     assert b"left out of the result: 4 links" in done.log
 
 
-def test_every_way_out_is_closed(machine: Machine) -> None:
-    done = machine.run("probe; probe forks", memory_bytes=256 * MIB)
-    allowed, forks = done.output.splitlines()
-    assert allowed == b"socket(AF_UNIX, SOCK_STREAM, 0)"
+def test_every_way_out_is_closed(jail: Machine) -> None:
+    done = jail.run("probe; probe forks", memory_bytes=256 * MIB)
+    *allowed, forks = done.output.splitlines()
+    in_own_root = [b'creat("/bin/x", 0600)'] if jail.version == 3 else []
+    assert allowed == [b"socket(AF_UNIX, SOCK_STREAM, 0)", *in_own_root]
     assert PROCESSES_MAX - 10 < int(forks) < PROCESSES_MAX
 
 
@@ -107,8 +124,8 @@ def test_every_way_out_is_closed(machine: Machine) -> None:
         ("sleep 100", {"run_ms": 300}, "wall_clock"),
     ],
 )
-def test_each_limit_holds(machine: Machine, script: str, limits: dict[str, int], status: str) -> None:
-    done = machine.run(script, **limits)
+def test_each_limit_holds(jail: Machine, script: str, limits: dict[str, int], status: str) -> None:
+    done = jail.run(script, **limits)
     assert (done.status, done.output, done.log, done.files) == (status, b"", b"", ())
 
 
@@ -135,16 +152,16 @@ def test_a_long_log_keeps_its_beginning_and_its_end(machine: Machine) -> None:
     assert machine.run("(echo first; yes | head -c 200000; echo error) >&2", log_bytes=12).log == b"first\nerror\n"
 
 
-def test_a_command_that_cannot_start_is_the_job_s_fault(machine: Machine) -> None:
-    assert machine.run("", name="--version").exit_code == 127
+def test_a_command_that_cannot_start_is_the_job_s_fault(jail: Machine) -> None:
+    assert jail.run("", name="--version").exit_code == 127
 
 
-def test_a_running_container_is_not_root_shows_its_log_and_is_cancelled(machine: Machine) -> None:
-    word, containers = uuid.uuid4().hex, machine.containers
+def test_a_running_container_is_not_root_shows_its_log_and_is_cancelled(jail: Machine) -> None:
+    word, containers = uuid.uuid4().hex, jail.containers
 
     async def story() -> None:
         script = f"trap '' TERM; (sleep 99; : {word}) & echo here >&2; wait"
-        running = asyncio.create_task(containers.run(machine.task(script)))
+        running = asyncio.create_task(containers.run(jail.task(script)))
         while not ((seen := containers.glimpses.get(b"job")) and seen.stderr.data == b"here\n"):
             assert not running.done()
             await asyncio.sleep(0.02)
@@ -154,7 +171,7 @@ def test_a_running_container_is_not_root_shows_its_log_and_is_cancelled(machine:
         assert processes_with(word) == {}
         assert (await running).status == "cancelled"
 
-    machine.runner.run(story())
+    jail.runner.run(story())
 
 
 def test_the_provider_checks_an_image_itself(machine: Machine) -> None:
@@ -232,6 +249,75 @@ def test_a_provider_without_room_refuses_a_large_image(machine: Machine, monkeyp
     monkeypatch.setenv(LIMIT_VARIABLE, "1")
     with pytest.raises(QuotaReached, match="disk full"):
         machine.runner.run(machine.containers.run(large_task(machine, machine.image, b"d", disk_bytes=17 * MIB)))
+
+
+def test_a_writable_root_opens_no_way_out(writable: Machine) -> None:
+    setuid = "busybox cp /bin/busybox /id; chmod 6755 /id; /id -u; busybox grep ' / / ' /proc/self/mountinfo"
+    user, mount = writable.run(f"probe root; {setuid}").output.splitlines()
+    assert user == b"1000"
+    assert b"rw,nosuid,nodev" in mount
+
+
+def test_no_change_of_the_root_reaches_the_next_job(writable: Machine) -> None:
+    look = "cat /etc/ld.so.preload /etc/passwd; ls -l /bin /etc /var/tmp | busybox cut -c 1-10,57-"
+    before = writable.run(look)
+    changes = "echo /x.so > /etc/ld.so.preload; echo >> /etc/passwd; : > /var/tmp/x; chmod 0 /bin/probe; rm /bin/cat"
+    assert writable.run(f"set -e; rm() {{ busybox rm $1; }}; {changes}").status == "success"
+    after = writable.run(look)
+    assert (after.status, after.output, after.log) == ("success", before.output, b"")
+
+
+@pytest.mark.parametrize("target", ["/outputs/x", "/var/tmp/x"])
+def test_files_in_the_root_count_towards_the_limits(writable: Machine, target: str) -> None:
+    assert writable.run(f"mkdir /outputs; cat /dev/zero > {target}").status == "memory_limit"
+
+
+def list_stray_files(machine: Machine, script: str, profile: str = "command") -> str:
+    task = msgspec.structs.replace(machine.task(script), profile=profile)
+    done = machine.runner.run(machine.containers.run(task))
+    assert (done.status, done.files) == ("success", ())
+    return done.log.removeprefix(REMARK).decode().strip()
+
+
+def test_files_outside_the_working_folder_are_named(writable: Machine) -> None:
+    quiet = "mkdir -p /run /root/.cache /lib/__pycache__; : >/run/a >/tmp/a >/root/.cache/a >/lib/__pycache__/a"
+    links = "ln -s / /top; ln -s /etc/passwd /secret; mkfifo /pipe"
+    assert list_stray_files(writable, f"{quiet}; {links}") == ""
+    many = "mkdir -p /a/b /outputs; for n in 1 2 3 4 5 6 7 8; do : > /a/b/$n; done; : > /outputs/x > $'/\\x1b\\xff'"
+    assert list_stray_files(writable, many) == "'/\\x1b\\udcff', '/a/b/*', '/outputs/x'"
+    deep = "for n in $(busybox seq 300); do mkdir -p folder-with-a-long-name && cd -P folder*; done 2> /dev/null"
+    assert list_stray_files(writable, f"cd /; {deep}; :").startswith("'/folder-with-a-long-name/folder")
+
+
+def test_a_voted_log_has_no_random_name(writable: Machine) -> None:
+    script = "mkdir /outputs; : > /outputs/x; busybox mktemp -p /outputs; busybox mktemp -p /etc"
+    assert list_stray_files(writable, script, REPEATABLE) == "'/etc/*', '/outputs/*', '/outputs/x'"
+
+
+def test_large_inputs_are_plain_files_that_a_job_changes_only_for_itself(writable: Machine, tmp_path: Path) -> None:
+    """The large input exceeds the job's memory, so reading it cannot have copied it."""
+    (large := tmp_path / "large").write_bytes(bytes(40 * MIB))
+
+    async def read_block(place: int, number: int) -> bytes:
+        return (b"ACGT", writable.image)[place][number * BLOCK_BYTES : (number + 1) * BLOCK_BYTES]
+
+    def run(script: str) -> Execution:
+        task = large_task(writable, writable.image, b"e")
+        image = msgspec.structs.replace(task.workspace.data[0], files=(DataFile(IMAGE_PATH, len(writable.image)),))
+        data = (DataSet(bytes(32), (DataFile("ref/a", 2), DataFile("ref/b", 2)), (bytes(32),)), image)
+        task = msgspec.structs.replace(
+            task,
+            entry=container_entry("amd64", version=3),
+            args=("-c", script),
+            workspace=msgspec.structs.replace(task.workspace, data=data),
+            local_files=(LocalFile("in/large", str(large), 40 * MIB, large.stat().st_mtime_ns),),
+            blocks=read_block,
+        )
+        return writable.runner.run(writable.containers.run(task))
+
+    done = run("[ ! -L in/large ] && cat in/large | busybox wc -c; echo >> ref/a; : >> ref/b; busybox rm in/large")
+    assert (done.output, done.log, done.files) == (b"%d\n" % (40 * MIB), b"", (RunFile("ref/a", b"AC\n"),))
+    assert run("cat ref/a; ls -A . in").output == b"AC.:\nin\nnotes\nref\n\nin:\na.txt\nlarge\n"
 
 
 def test_the_self_test_notices_walls_that_do_not_stand(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -13,7 +13,9 @@ from quorate.client.local.local_run import LIMITS_MAX
 from quorate.model.units import MIB
 
 pytestmark = pytest.mark.slow
-TERMS = SimpleNamespace(job="", memory_bytes_max=64 * MIB, fuel_max=10**9, run_ms_max=1000, output_bytes_max=MIB)
+TERMS = SimpleNamespace(
+    job="", kind="native", memory_bytes_max=64 * MIB, fuel_max=10**9, run_ms_max=1000, output_bytes_max=MIB
+)
 IMPORTS = "import contextlib, ctypes, os, socket, tempfile, threading, time\n"
 CROWDED = "more than 128 processes and threads; fix: start fewer"
 FILLS = "with tempfile.TemporaryFile() as file:\n for _ in range(200): file.write(bytes(2**20))"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import os
 from pathlib import Path
 from typing import Any
@@ -17,10 +18,11 @@ from quorate.client.draft import Draft
 from quorate.client.drafting import containers
 from quorate.client.drafting.containers import container_start
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
-from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused, TooLarge, UnreadableFile, UserError
+from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused, UnreadableFile, UserError
 from quorate.execute.containers.packing import oci_archive
+from quorate.execute.containers.task import entry_version
 from quorate.execute.determinism.pinning import GLIBC_MIN
-from quorate.execute.kinds import is_revised
+from quorate.execute.kinds import is_large_container
 from quorate.model.runs.workspace import RunInput
 from quorate.model.serialization.codec import decode
 
@@ -38,6 +40,10 @@ def image(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 def drafted(*words: str, **options: Any) -> Draft:
     return draft_of(JobOptions(**{"container": "tool.tar", "input": Path("lines"), **options}), words)
+
+
+def list_versions(draft: Draft) -> list[int]:
+    return [entry_version(variant.program.entry) for variant in draft.variants]
 
 
 def test_the_image_gives_what_the_user_leaves_out() -> None:
@@ -71,7 +77,7 @@ def test_only_plain_files_that_a_sealed_command_names_travel_along() -> None:
         ({"container": "missing.tar"}, UnreadableFile, "missing.tar"),
         ({"container": "su.tar"}, InvalidField, "outside the image"),
         ({"env": ("PATH=/bin",)}, InvalidField, "no program 'tool'"),
-        ({"data": ("lines",)}, ContradictoryOptions, "cannot read data sets"),
+        ({"data": ("lines",), "public": True}, ContradictoryOptions, "^public: lines must be sent as a data set"),
         ({"container": "", "use_entrypoint": True}, InvalidField, "^use-entrypoint"),
         ({"profile": "pure"}, ContradictoryOptions, "^profile"),
         ({"runtime": "python"}, InvalidField, "^runtime"),
@@ -101,17 +107,27 @@ def test_a_note_names_the_files_of_an_image_that_no_run_sees() -> None:
     assert list_notes(layer(link("tmp", "tmp"))) == []
 
 
-@pytest.mark.parametrize(
-    "options", [{"file": ("large",)}, {"dir": (".",)}, {"input": Path("large")}, {"data": ("large",)}]
-)
-def test_advice_for_a_large_input_names_the_limit_and_never_a_data_set(options: dict[str, Any]) -> None:
+@pytest.mark.parametrize("options", [{}, {"file": ("large",)}, {"dir": (".",)}, {"data": ("large",)}])
+def test_a_large_input_stays_on_the_disk_and_needs_the_third_entry(options: dict[str, Any]) -> None:
     Path("large").touch()
     os.truncate("large", 70_000_000)
-    with pytest.raises((TooLarge, ContradictoryOptions)) as caught:
-        drafted("tool", **options)
-    assert "64 MiB in 20,000 files" in caught.value.fix
-    assert "into the image if they are no secret" in caught.value.fix
-    assert "data add" not in caught.value.fix
+    draft = drafted("tool", "large", **options)
+    assert [file.path for file in draft.local_files] == ["large"]
+    assert list_versions(draft) == [3]
+
+
+def test_only_a_job_without_large_limits_falls_back_to_older_entries() -> None:
+    assert list_versions(drafted()) == [3, 2, 1]
+    assert entry_version(drafted().program.entry) == 1  # for a draft that is submitted without `fit`
+    assert list_versions(drafted(output_kib=100_000)) == list_versions(drafted(memory_mib=5000)) == [3]
+
+
+@pytest.mark.parametrize("inline_bytes_max", [0, 1 << 20])
+def test_the_third_entry_changes_no_idempotency_key(inline_bytes_max: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(containers, "INLINE_BYTES_MAX", inline_bytes_max)
+    draft = drafted()
+    released = dataclasses.replace(draft, choices=draft.choices[1:])
+    assert draft.fingerprint == draft.variants[0].fingerprint == released.fingerprint
 
 
 def test_an_own_command_that_needs_the_root_as_its_folder_is_refused() -> None:
@@ -136,7 +152,7 @@ def test_what_the_pins_miss_is_named(library: str, version: str, words: str, kin
     Path("tool.tar").write_bytes(oci_archive([files], {"config": START, "architecture": "amd64"}))
     notes: list[str] = []
     start = container_start(RunRequest(program="tool.tar", repeatable=True, note=notes.append))
-    assert [program.kind for program, _ in start.choices if is_revised(program)] == kinds
+    assert [program.kind for program, _ in start.choices if is_large_container(program)] == kinds
     assert words in notes[0]
 
 
@@ -207,7 +223,7 @@ def test_an_image_that_older_providers_refuse_stays_on_the_disk(limit: str, monk
     monkeypatch.setattr(containers, limit, 0)
     draft = builder_of(RunRequest(program="tool.tar", container=True, public=True)).build()
     assert [file.source for file in draft.local_files] == [os.path.abspath("tool.tar")]
-    assert [is_revised(variant.program) for variant in draft.variants] == [True]
+    assert list_versions(draft) == [3, 2]
     assert len(draft.module) < 200
 
 

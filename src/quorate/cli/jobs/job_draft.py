@@ -24,6 +24,7 @@ from quorate.cli.terminal import confirmation, render, standard_input
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import QUORUM, AskedLimits
+from quorate.client.drafting.large_inputs import find_data
 from quorate.client.drafting.request_to_job import RunRequest, builder_of, is_function, is_model
 from quorate.client.results.array_elements import lines_of
 from quorate.environments.version_options import suggest_earlier_date
@@ -37,7 +38,6 @@ from quorate.privacy.tiers import in_hardware, tier_called, tier_named
 from quorate.publishing.project_record import find_recorded_inputs
 from quorate.publishing.recipes import DEFAULTS, Purpose, make_recipe, name_limits
 from quorate.publishing.saved_command import SavedCommand
-from quorate.scripts.job_files import advise_for_container
 from quorate.scripts.named_limits import require_amount, require_amounts, require_milliseconds
 from quorate.verify.methods import OWN, choose_proof, method_named
 
@@ -203,12 +203,12 @@ def request_of(options: JobOptions, words: Sequence[str], purpose: Purpose = "jo
     return dataclasses.replace(
         request,
         program=program,
-        files=request.files or _named_by_command(options, arguments),
+        files=request.files or _named_by_command(options, request, arguments),
         same_processor=options.same_processor,
         container=bool(options.container),
         share_private_image=options.share_private_image,
         use_entrypoint=options.use_entrypoint,
-        entrypoint_files=() if options.file else _named_by_command(options, ["", *arguments[:1]]),
+        entrypoint_files=() if options.file else _named_by_command(options, request, ["", *arguments[:1]]),
         repeatable=options.repeatable,
         vote_on=options.vote_on,
         one_in=options.one_in,
@@ -250,9 +250,13 @@ def find_program(options: JobOptions, words: Sequence[str]) -> tuple[Path | str,
     return words[0], words[1:]
 
 
-def _named_by_command(options: JobOptions, command: Sequence[str]) -> list[str]:
-    """Return the files under the current directory that a sealed container's command names, as in `-- tool in.svg`."""
-    return list_named_files(command) if options.container and not (options.dir or options.public) else []
+def _named_by_command(options: JobOptions, request: RunRequest, command: Sequence[str]) -> list[str]:
+    """Return the files under the current directory that a sealed container's command names, as in `-- tool in.svg`,
+    except those that the job has in its data sets."""
+    if not options.container or options.dir or options.public or not (named := list_named_files(command)):
+        return []
+    in_data = set(find_data(dataclasses.replace(request, note=lambda line: None)).paths)
+    return [name for name in named if name not in in_data]
 
 
 def _inputs(options: JobOptions) -> list[bytes]:
@@ -267,8 +271,7 @@ def _inputs(options: JobOptions) -> list[bytes]:
         return lines
     if options.input is None and not standard_input.is_redirected():
         return [b""]
-    with advise_for_container(bool(options.container)):
-        return [_read(options.input or STANDARD_INPUT, "input")]
+    return [_read(options.input or STANDARD_INPUT, "input")]
 
 
 def _read(source: Path, name: str) -> bytes:

@@ -16,7 +16,8 @@ from typing import TYPE_CHECKING
 
 from quorate.cli.terminal import render
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, QUORUM, SMALL_QUORUM
-from quorate.execute.kinds import is_revised, kind_of
+from quorate.execute.containers.task import IMAGE_PATH
+from quorate.execute.kinds import kind_of
 from quorate.files.user_notes import DateNote, ImportantNote, ProgressNote
 from quorate.market.amount_formatting import in_credits
 from quorate.model.attestation import UNTESTED
@@ -216,8 +217,7 @@ def _data_sets(draft: Draft) -> str:
     if not draft.local_files:
         return named
     size = render.file_size(sum(file.size_bytes for file in draft.local_files))
-    # `is_revised` holds for a container of the newer kind, whose image may be large.
-    names = "the image" if is_revised(draft.program) else _some([file.path for file in draft.local_files])
+    names = _some(["the image" if file.path == IMAGE_PATH else file.path for file in draft.local_files])
     return f"{named}, with {names} ({size}, sent once as a data set)"
 
 

@@ -24,7 +24,7 @@ from cachetools import LRUCache
 from quorate import __version__
 from quorate.client.drafting.input_sources import content_of
 from quorate.crypto.digests import blob_digest, stream_digest
-from quorate.errors import ContradictoryOptions, InvalidField, TooLarge, UnreadableFile, WorldError
+from quorate.errors import InvalidField, TooLarge, UnreadableFile, WorldError
 from quorate.execute.containers.archive import FIELD, PIECE_BYTES, SavedImage, entries, read_image, wrap_archive_errors
 from quorate.execute.containers.layers import PRELOAD, WORK, LayerFile, RootTree
 from quorate.execute.containers.task import (
@@ -46,7 +46,7 @@ from quorate.model.program import CONTAINER, GIVEN, PINNED_CONTAINER, REPEATABLE
 from quorate.model.runs.large_files import LocalFile
 from quorate.model.units import Digest
 from quorate.scripts.excluded_files import Sieve
-from quorate.scripts.job_files import CONTAINER_INPUT_LIMIT, LARGE_CONTAINER_INPUT, listed
+from quorate.scripts.job_files import listed
 from quorate.scripts.request import RunRequest
 
 USUAL_ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/tmp"}
@@ -76,12 +76,6 @@ class ContainerStart(NamedTuple):
 
 def container_start(request: RunRequest) -> ContainerStart:
     """Check the image of a request, and decide how it starts. Raises a UserError."""
-    if request.data:
-        raise ContradictoryOptions(
-            "a container program cannot read data sets",
-            field="data",
-            fix=f"send up to {CONTAINER_INPUT_LIMIT} with --file or --dir; for more, {LARGE_CONTAINER_INPUT}",
-        )
     image = check_image(Path(request.program), request.note)
     if image.tree.hidden_files:
         request.note(ImportantNote(_describe_hidden_files(image.tree.hidden_files)))
@@ -129,8 +123,8 @@ def _describe_hidden_files(paths: Sequence[str]) -> str:
 def _list_choices(
     image: CheckedImage, *, repeatable: bool, is_pinned: bool, in_workdir: bool
 ) -> tuple[tuple[Program, bytes], ...]:
-    """Return the programs that can run the image, best first. The *revised* kind adds a user name, /var/tmp and large
-    images. A small image also gets the older kind, which providers of release 0.5.0 can run."""
+    """Return the programs that can run the image, best first. They differ in the version of their entry, so that
+    providers of earlier releases can run the job too. Version 1 cannot have a large image."""
     module, digest = image.content, image.digest
     if image.is_large:
         module = msgspec.json.encode(LargeImage(image.digest, image.tree.disk_bytes))
@@ -138,7 +132,7 @@ def _list_choices(
     kinds = {PINNED_CONTAINER: pins_digest(), CONTAINER: b""} if is_pinned else {CONTAINER: b""}
     choices = []
     for kind, pins in kinds.items():
-        entries = [container_entry(image.settings.processor, version=2, pins=pins)]
+        entries = [container_entry(image.settings.processor, version=version, pins=pins) for version in (3, 2)]
         if not image.is_large:
             entries.append(container_entry(image.settings.processor, in_workdir=in_workdir, pins=pins))
         for entry in entries:

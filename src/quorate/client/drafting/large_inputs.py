@@ -63,7 +63,7 @@ def find_data(request: RunRequest) -> GivenData:
 def split_large(
     request: RunRequest, found: Sequence[job_files.FoundFile], own: Sequence[RunFile]
 ) -> tuple[list[job_files.FoundFile], list[LocalFile]]:
-    """Split a script's files into those for the job's input and the large ones. The program's `own` files also use room
+    """Split the user's files into those for the job's input and the large ones. The program's `own` files also use room
     in the input. Code always stays in the input, because drafting and the readers of a bundle must see it."""
     own_paths = {file.path for file in own}
     sizes = {file.path: file.size_bytes for file in found if file.path not in own_paths}

@@ -1,5 +1,5 @@
-"""Raises a native job's default memory and output limits to what the machines offer, if its program allows large
-limits. Neither has a price, so this changes no payment and no escrow."""
+"""Raises the default memory and output limits of a native script or a container to what the machines offer, if its
+program allows large limits. Neither has a price, so this changes no payment and no escrow."""
 
 from __future__ import annotations
 

@@ -32,10 +32,11 @@ from quorate.client.drafting.script_runtimes import (
 from quorate.client.drafting.seeds import with_hidden_seed
 from quorate.client.drafting.unsent_files import origin_of, send_unsent
 from quorate.client.records.draft_origin import PulledImage, SeedKind
-from quorate.client.script_variants import ScriptVariants
+from quorate.client.script_variants import Choices, ScriptVariants
 from quorate.errors import BadScript, ContradictoryOptions, InvalidField, NotWasm, UnreadableFile
+from quorate.execute.containers.task import entry_version
 from quorate.execute.functions.task import NAME
-from quorate.execute.kinds import is_revised
+from quorate.execute.kinds import is_large_container
 from quorate.execute.runtimes.published import PublishedRuntime, published
 from quorate.execute.starter_packing import STARTER
 from quorate.files.file_formatting import some
@@ -48,7 +49,7 @@ from quorate.model.runs.run_settings import STEPS_MAX
 from quorate.model.runs.vote_patterns import require_patterns
 from quorate.model.runs.workspace import RunFile, Workspace, path_problem
 from quorate.scripts.excluded_files import Sieve
-from quorate.scripts.job_files import FoundFile, Named, advise_for_container, gather_files, listed, placed, read_files
+from quorate.scripts.job_files import FoundFile, Named, gather_files, listed, placed, read_files
 from quorate.scripts.languages.octave.language import OCTAVE_VARIABLE
 from quorate.scripts.languages.python.entry_points import is_python, script_of, start_of
 from quorate.scripts.languages.python.script import Script, packed_for, read_script
@@ -57,6 +58,7 @@ from quorate.scripts.languages.python2.language import PYTHON_2_KIND
 from quorate.scripts.languages.shell.language import MAKEFILES
 from quorate.scripts.languages.table import COMMAND_TYPES
 from quorate.scripts.request import RunRequest as RunRequest
+from quorate.scripts.request import find_large_demand
 from quorate.scripts.settings.host_settings import JobSurroundings, own_code, with_seed_part, world_parts
 from quorate.scripts.steps.job_step import (
     MAKE,
@@ -84,8 +86,8 @@ PYTHONS = ("python", "python3")
 class Runnable(NamedTuple):
     """A builder whose program is set. `name` is the program's first argument, and `files`, such as a script, are sent
     with it. A `pure` program needs no workspace. Scripts have `steps`; with `has_runtime_choice`, their runtime is not
-    chosen yet, so `files` lacks their packages. `image` holds a container's image if that is large, and
-    `pulled` describes an image from a registry."""
+    chosen yet, so `files` lacks their packages. A container's program is one of `choices`, and `image` holds its
+    image if that is large. `pulled` describes an image from a registry."""
 
     builder: Builder
     name: str
@@ -95,6 +97,7 @@ class Runnable(NamedTuple):
     has_runtime_choice: bool = False
     image: tuple[LocalFile, ...] = ()
     pulled: PulledImage | None = None
+    choices: Choices = ()
 
 
 def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder:
@@ -132,10 +135,11 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
         own = {file.path: file.content for file in runnable.files}
         request, sieve, writes = settle_files(request, runnable.steps, own, data.paths)
     named = () if runnable.steps else _arguments_in_folders(request)
-    with advise_for_container(request.container):
-        found = listed([*request.files, *named], request.folders, sieve)
-        files, data = _read_given_files(request, runnable, data, found)
+    found = listed([*request.files, *named], request.folders, sieve)
+    files, data = _read_given_files(request, runnable, data, found)
     request = replace(request, local_files=data.local_files, sources={file.path: file.source for file in found})
+    if request.container:
+        _set_container_program(request, runnable, data)
     builder, (workspace, job, lanes, seed_kind) = (
         runnable.builder,
         _build_workspace(request, runnable, files, data, sieve),
@@ -254,10 +258,13 @@ def model_builder(request: RunRequest, start: ModelStart) -> Builder:
 def _read_given_files(
     request: RunRequest, runnable: Runnable, data: GivenData, found: Sequence[FoundFile]
 ) -> tuple[tuple[RunFile, ...], GivenData]:
-    """Return the user's files for the job's input, and `data` extended with a script's large files."""
-    if runnable.steps and not request.is_uploaded:  # uploaded files are deleted before the job is submitted
+    """Return the user's files for the job's input, and `data` extended with the large files of a script or a
+    container."""
+    # Uploaded files are deleted before the job is submitted, so they must be in its input.
+    if (runnable.steps or request.container) and not request.is_uploaded:
         found, large = split_large(request, found, runnable.files)
-        require_native(request, large, has_runtime_choice=runnable.has_runtime_choice)
+        if runnable.steps:
+            require_native(request, large, has_runtime_choice=runnable.has_runtime_choice)
         data = data.with_files(large)
     require_usable(request, data, list({file.path for file in found} | {file.path for file in runnable.files}))
     return read_files(found), data
@@ -355,16 +362,28 @@ def _container(request: RunRequest) -> tuple[RunRequest, Runnable]:
     if reference := find_reference(os.fspath(request.program)):
         pulled, archive = pull_image(reference, request)
         request = replace(request, program=archive)
-    with advise_for_container(request.container):
-        start = container_start(request)
+    start = container_start(request)
     request.note(
         ImportantNote("the image is not sealed; it runs on the provider's kernel, which is the only security boundary")
     )
-    # A draft that is submitted without `Client.fit` keeps this program, so pick one that all providers offer.
-    usual = min(start.choices, key=lambda choice: is_revised(choice[0]))
-    builder = Builder().any_program(*start.choices).program(*usual)
     name, *arguments = start.request.arguments
-    return replace(start.request, arguments=arguments), Runnable(builder, name, image=start.local_files, pulled=pulled)
+    runnable = Runnable(Builder(), name, image=start.local_files, pulled=pulled, choices=start.choices)
+    return replace(start.request, arguments=arguments), runnable
+
+
+def _set_container_program(request: RunRequest, runnable: Runnable, data: GivenData) -> None:
+    """Give the builder the container's programs that can do what the request needs."""
+    if data.paths and request.public:  # the kind allows a public job a data set, but only for its image
+        message = f"{some(data.paths)} must be sent as a data set, whose key a public job would publish"
+        raise ContradictoryOptions(message, field="public", fix="omit --public")
+    if data.paths and request.readers:
+        request.note(ImportantNote("while the job runs, its large files are stored unsealed on the providers' disks"))
+    choices = runnable.choices
+    if data.sets or find_large_demand(request):
+        choices = tuple(choice for choice in choices if is_large_container(choice[0]))
+    # A draft that is submitted without `Client.fit` keeps this program, so pick the one that most providers offer.
+    usual = min(choices, key=lambda choice: entry_version(choice[0].entry))
+    runnable.builder.any_program(*choices).program(*usual)
 
 
 def _starts_command(request: RunRequest) -> bool:

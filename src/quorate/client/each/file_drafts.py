@@ -16,9 +16,10 @@ import msgspec
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
 from quorate.client.results.array_elements import packed, with_workspace
+from quorate.client.submission.large_jobs import split_off_image
 from quorate.crypto.digests import digest
 from quorate.errors import InvalidField, TooLarge, UnreadableFile, UnsentFiles
-from quorate.execute.kinds import kind_of
+from quorate.execute.kinds import is_large_container, kind_of
 from quorate.execute.own_files import OWN_FILES
 from quorate.execute.starter_packing import STARTER
 from quorate.model.job import INPUT_BYTES_MAX
@@ -140,7 +141,7 @@ class FileDrafts:
         timeouts = msgspec.structs.replace(template.timeouts, match_ms=1, transfer_ms=1, verify_ms=1, wait_ms=0)
         plain = replace(template, budget_micro=0, timeouts=timeouts, expires_in_ms=0, local_files=())  # type: ignore[arg-type]
         # Large files count by their content, and not by their dates. The program of a container names its image.
-        large = () if request.container else template.local_files
+        large, _ = split_off_image(template.local_files)
         contents = (one.path.encode() + _hash_file(one.source) for one in large)
         self.identity = digest("draft", plain.fingerprint, *contents)
         for file in files:
@@ -235,6 +236,8 @@ class FileDrafts:
         draft = self.template
         if self._is_large(file) and file.local.path not in self._shared:
             builder = self._builder.with_empty_inputs(1)
+            if self._request.container:
+                builder.any_program(*(choice for choice in draft.choices if is_large_container(choice[0])))
             draft = builder.local_files(tuple(sorted((*draft.local_files, file.local)))).build()
         files = sorted((*self._given.workspace.files, *own.workspace.files), key=lambda one: one.path)
         workspace = msgspec.structs.replace(self._given.workspace, files=tuple(files))

@@ -49,6 +49,8 @@ NO_MORE_HERE = "split the work into smaller jobs, because this machine allows no
 AT_AN_OLD_CAP = f"{AT_THE_CAP}; a script can have more with --here, or on a newly founded network"
 AT_THE_END_OF_WEBASSEMBLY = "WebAssembly allows no more: run a script with --runtime native, or do the work in parts"
 NEEDS_THIS_RELEASE = ", for which the providers need a newer Quorate than 0.3.0; or run it with --here"
+NEEDS_NEW_CONTAINERS = ", for which the providers need Quorate 0.7.0 or later; or run it with --here"
+_STRAY_FILES = re.compile(rb"(?m)^not returned, because only the working directory is: .*\n\Z")
 BYTE_OPTIONS = {"memory_bytes": ("--memory-mib", MIB, MORE_MEMORY), "output_bytes": ("--output-kib", KIB, MORE)}
 
 
@@ -57,6 +59,8 @@ class RunTerms(Protocol):
 
     @property
     def job(self) -> str: ...
+    @property
+    def kind(self) -> str: ...
     @property
     def output_media(self) -> str: ...
     @property
@@ -134,6 +138,7 @@ def _from_log(ended: str, log: bytes, is_native: bool) -> tuple[str, str]:
     from quorate.files.script_source import PYTHON_2_FIX
     from quorate.scripts.languages.python.unsupported_calls import advice_for
 
+    log = _STRAY_FILES.sub(b"", log)  # this remark follows the program's own last line
     line = printable(log.decode(errors="replace").rstrip().rpartition("\n")[2])
     last = line[:REASON_MAX]
     # The run's record lacks pandoc's downloads, so they are found in the log.
@@ -180,14 +185,18 @@ def limit_reached(view: RunTerms, caps: JobLimits, outcome: str, is_native: bool
 def _more_bytes(view: RunTerms, caps: JobLimits, limit: str, is_native: bool) -> str:
     """Return the option that raises `limit`, or other advice if WebAssembly or the network allows no more."""
     from quorate.model.network import LIMITS_MAX
+    from quorate.model.program import CONTAINER, PINNED_CONTAINER
 
+    is_container = view.kind in (CONTAINER, PINNED_CONTAINER)
+    allows_large = is_native or is_container
     option, unit, factor = BYTE_OPTIONS[limit]
     before, cap, in_webassembly = getattr(view, f"{limit}_max"), getattr(caps, limit), getattr(LIMITS_MAX, limit)
-    more = min(factor * before, cap if is_native or before > in_webassembly else min(cap, in_webassembly))
+    more = min(factor * before, cap if allows_large or before > in_webassembly else min(cap, in_webassembly))
     if more > before:
         is_first_above = bool(view.job) and more > in_webassembly >= before
-        return f"pass {option} {math.ceil(more / unit)}" + (NEEDS_THIS_RELEASE if is_first_above else "")
-    if not is_native and before == in_webassembly and (cap > before or not view.job):
+        needs = NEEDS_NEW_CONTAINERS if is_container else NEEDS_THIS_RELEASE
+        return f"pass {option} {math.ceil(more / unit)}" + (needs if is_first_above else "")
+    if not allows_large and before == in_webassembly and (cap > before or not view.job):
         return AT_THE_END_OF_WEBASSEMBLY
     if not view.job:
         return NO_MORE_HERE

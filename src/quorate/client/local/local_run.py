@@ -25,6 +25,7 @@ from quorate.client.local.places import HERE, Place, Watch
 from quorate.client.results.array_elements import Element, element_of
 from quorate.client.results.large_files import NO_SOURCE, ResultFiles, RunFolderSource
 from quorate.client.results.unchecked import open_unchecked
+from quorate.client.submission.large_jobs import split_off_image
 from quorate.client.wall_clock import now_ms
 from quorate.crypto.digests import KEY_BYTES
 from quorate.errors import (
@@ -164,22 +165,23 @@ async def arun_here(
         if guest.workspace.data:
             guest = _with_data_sets(guest, home, stack)
         mounts_files = kind.allows_large(draft.program)
-        if draft.local_files and not mounts_files:
-            guest = with_local_data(guest, draft.local_files)
+        mounted, as_data = split_off_image(draft.local_files) if mounts_files else ((), draft.local_files)
+        if as_data:
+            guest = with_local_data(guest, as_data)
         task = kind.task(b"here", core, guest)
         folder = None
         if mounts_files:
             folder = LocalResultFolder(destination) if draft.elements == 1 else None
             task = msgspec.structs.replace(
                 task,
-                local_files=draft.local_files,
+                local_files=mounted,
                 result_folder=str(folder.path) if folder else "",
                 keeps_files_on_disk=True,
             )
             stack.push(partial(_close_after_error, folder))
         if place.workers and not kind.has_wheels and (execution := await place.workers(task, watch)):
             return describe_execution(_divide(execution, task), core.run_ms_most)
-        if mounts_files and find_array(task) and choose_own_backend().name != MACHINE:
+        if kind.has_wheels and mounts_files and find_array(task) and choose_own_backend().name != MACHINE:
             slots = count_slots(task.limits.cpu_cores, task.limits.memory_bytes)
         engine = _engine(task, slots, stack, note, place)
         stack.push_async_callback(engine.close)

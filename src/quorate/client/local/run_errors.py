@@ -22,13 +22,21 @@ class _Terms(NamedTuple):
     run_ms_max: int
     output_bytes_max: int
     output_media: str
+    kind: str
     job: str = ""
 
 
 def error_of(draft: Draft, parts: tuple[Element, ...], log: bytes, out: Path | None = None) -> JobFailed | None:
     """Return the error of a run on this machine, with advice that stays within what the machine has."""
     limits = draft.limits
-    terms = _Terms(limits.memory_bytes, limits.fuel, limits.run_ms, limits.output_bytes, draft.output_media)
+    terms = _Terms(
+        limits.memory_bytes,
+        limits.fuel,
+        limits.run_ms,
+        limits.output_bytes,
+        draft.output_media,
+        draft.program.kind,
+    )
     caps = LIMITS_MAX if all(part.ok for part in parts) else find_machine_caps(draft, out)
     error = find_run_error(terms, caps, parts, log, draft.origin)
     if error and parts[0].status == RunStatus.OUTPUT_LIMIT and limits.output_bytes >= caps.output_bytes:

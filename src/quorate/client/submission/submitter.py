@@ -33,7 +33,7 @@ from quorate.client.keys.job_keys import KeyFinder
 from quorate.client.keys.keyring import POLICIES_FILE, KeptModel, Keyring, owner_folder
 from quorate.client.keys.sealing import Parties, SealedModule, quoted_core, seal, wraps_of
 from quorate.client.models.split_files import OwnSplits
-from quorate.client.submission.large_jobs import add_sealing_time, assume_data_set, attach_data_set
+from quorate.client.submission.large_jobs import add_sealing_time, assume_data_set, attach_data_set, split_off_image
 from quorate.client.submission.placement import Placer
 from quorate.client.submission.spot_checks import is_drawn
 from quorate.client.transport.api_client import ApiClient
@@ -54,6 +54,7 @@ from quorate.errors import (
     UserError,
     WorldError,
 )
+from quorate.execute.containers.task import IMAGE_PATH
 from quorate.execute.kinds import is_revised
 from quorate.market.slot_waits import extend_transfer_ms, require_wait_protocol
 from quorate.model.demands import WAIT_PROTOCOL
@@ -377,10 +378,16 @@ class Submitter:
     async def _upload_local_files(self, drafts: Sequence[Draft]) -> list[Draft]:
         """Upload the drafts' local files as data sets, and return drafts that refer to those data sets."""
         sets: dict[tuple[LocalFile, ...], DataSet | None] = {}
+        complete = []
         for draft in drafts:
-            if draft.local_files and draft.local_files not in sets:
-                sets[draft.local_files] = await self._upload(draft)
-        return [attach_data_set(draft, sets[draft.local_files]) if draft.local_files else draft for draft in drafts]
+            attached = draft
+            for files in filter(None, split_off_image(draft.local_files)):
+                attached = replace(attached, local_files=files)
+                if files not in sets:
+                    sets[files] = await self._upload(attached)
+                attached = attach_data_set(attached, sets[files])
+            complete.append(attached)
+        return complete
 
     async def _upload(self, draft: Draft) -> DataSet | None:
         from quorate.client.data.automatic_data import AutomaticData
@@ -390,8 +397,8 @@ class Submitter:
             return None
         assume_data_set(draft)  # fails before any file is read if the job cannot have a data set
         sets = DataSets(self._draw_verifier.identity, self._keyring, self._api, self.draw)
-        # for a container, the digest identifies the image
-        content = draft.program.digest if is_revised(draft.program) else b""
+        # A container's program identifies its image, but says nothing about its inputs.
+        content = draft.program.digest if draft.local_files[0].path == IMAGE_PATH else b""
         return await AutomaticData(sets, self._keyring).upload(draft.local_files, self.upload_progress, content)
 
     async def _require_members(self, draft: Draft) -> None:
@@ -467,7 +474,7 @@ class Submitter:
         except QuorateError as error:
             self._clean_up(sealed, key, error)
             if isinstance(error, ContradictoryOptions) and error.field == "data" and is_revised(drafts[0].program):
-                error.fix = "restart your node with release 0.6.0, because a large image travels as a data set"
+                error.fix = "restart your node with this release, because large images and files travel as data sets"
             raise
         if accepted.jobs != tuple(job.job_id for job in sealed):
             raise QuorateError(

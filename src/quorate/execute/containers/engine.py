@@ -1,5 +1,5 @@
 """The engine that runs containers, for a provider that has enabled them and for the local user. A "pinned" run uses the
-determinism shim. A "revised" run (flag `v2`) has a user name and /var/tmp, and may get a large image as a data set."""
+determinism shim. `task.py` describes what each version of a job's entry adds."""
 
 from __future__ import annotations
 
@@ -30,8 +30,11 @@ from quorate.execute.containers.task import (
 from quorate.execute.determinism.pinning import pinned, pins_digest
 from quorate.execute.engine import Execution, Limits, Task
 from quorate.execute.limits.cpu_share import WHOLE_CORE
+from quorate.execute.native.command import choose_disk_folder
+from quorate.execute.native.data_sets import OpenedData
+from quorate.execute.native.engine import lend_folder
 from quorate.execute.sandbox.backend import find_backend
-from quorate.execute.sandbox.command import JailCommand
+from quorate.execute.sandbox.command import NO_HANDLES, JailCommand
 from quorate.execute.sandbox.engine import SandboxEngine, log
 from quorate.execute.sandbox.host_requirements import diagnose_jail_support
 from quorate.execute.sandbox.messages import ImageUnpacked
@@ -40,7 +43,7 @@ from quorate.execute.worker_jail import machine_name
 from quorate.files.free_space import measure_free_bytes
 from quorate.files.shared_folders import is_shared
 from quorate.files.user_cache import cache_folder, forbids_execution
-from quorate.model.program import CONTAINER, PINNED_CONTAINER
+from quorate.model.program import CONTAINER, PINNED_CONTAINER, REPEATABLE
 from quorate.model.runs.trap import RunStatus
 from quorate.model.runs.workspace import NO_WORKSPACE
 from quorate.model.units import MIB
@@ -49,6 +52,7 @@ NEEDS_LINUX = "containers need Linux on x86-64 or aarch64"
 STARTED_S = 1_700_000_000
 IN_IMAGE_FOLDER = f"[ -x sh ] && : > written && [ -e /{WORK}/written ]"  # self-test scripts, see `trials`
 IS_REVISED = f"{IN_IMAGE_FOLDER} && : > /var/tmp/written"
+HAS_WRITABLE_ROOT = f"{IS_REVISED} && : > /written"
 IS_PINNED = f"[ $(date +%s) = {STARTED_S} ] && read -r flags < /proc/self/personality && [ $flags = 00040000 ]"
 
 
@@ -64,11 +68,15 @@ class Containers(SandboxEngine):
         self.capabilities: tuple[str, ...] = ()
         self._place = folder.parent
         self._roots = ImageRoots(folder, self.supervisors)
+        # A jail mounts everything from one base directory, so the large inputs lie beside the unpacked images.
+        self._base = self._roots.cache_folder
+        self._data = OpenedData(self._base / "data", is_layer=True)
 
     def takes(self, task: Task) -> bool:
         return isinstance(task, ContainerTask)
 
     async def start(self) -> None:
+        self._data.sweep()
         try:
             await self._self_test()
         except (QuorateError, OSError) as error:
@@ -79,6 +87,7 @@ class Containers(SandboxEngine):
 
     async def close(self) -> None:
         await super().close()
+        self._data.close()
         await self._roots.close()
         self.supervisors.close()  # the unpacking that went on may have started their server again
 
@@ -94,29 +103,55 @@ class Containers(SandboxEngine):
             await self._roots.forget(probe)
         async with self._roots.root_of(probe) as (root, _):
             self.lack = await probe_isolation(self.supervisors, root, is_image=True)
-        if self.lack:
-            return
+        if not self.lack:
+            self.capabilities = await self._test_entries(image, processor)
+
+    async def _test_entries(self, image: bytes, processor: str) -> tuple[str, ...]:
+        """Return the capabilities of the entries that work on this machine."""
         capabilities = [f"{CONTAINER}:{processor}"]
         for capability, task in trials(image, processor):
             if (await self.run(task)).status == RunStatus.SUCCESS:
                 capabilities.append(capability)
             else:
                 log.warning("%s is not offered: its self-test failed", capability)
-        self.capabilities = tuple(capabilities)
+        return tuple(capabilities)
 
     async def _run(self, task: Task) -> Execution:
         assert isinstance(task, ContainerTask)
         try:
-            if task.workspace.data:  # unpack a large image before taking a slot, as that can take minutes
-                async with self._roots.root_of(task):
-                    pass
-            async with self._slots, self._roots.root_of(task) as (root, image), self.cores.hold(task.limits.cpu_cores):
-                return await self._run_command(task, root, container_command(task, image))
+            async with contextlib.AsyncExitStack() as held:
+                inputs = await self._prepare_large_files(task, held)
+                await held.enter_async_context(self._slots)
+                root, image = await held.enter_async_context(self._roots.root_of(task))
+                await held.enter_async_context(self.cores.hold(task.limits.cpu_cores))
+                command = container_command(task, image)
+                if task.version < 3:
+                    return await self._run_command(task, root, command)
+                command = msgspec.structs.replace(command, image=str(root.relative_to(self._base)), inputs_layer=inputs)
+                handles = NO_HANDLES
+                if task.result_folder:
+                    handles = await held.enter_async_context(lend_folder(task.result_folder, command))
+                return await self._run_command(task, self._base, command, handles)
         except DiskFull as error:
             if not self.logs_failures:
                 raise
             # A refusal passes the reason to the requester, whose node then tries another provider.
             raise QuotaReached(f"disk full: {error.message}") from None
+
+    async def _prepare_large_files(self, task: ContainerTask, held: contextlib.AsyncExitStack) -> str:
+        """Unpack a large image and write out the large inputs, which can take minutes and so must not occupy a slot.
+
+        Return the directory of the inputs, relative to the base directory, or "" if there are none.
+        """
+        if task.workspace.data or task.local_files:
+            async with self._roots.root_of(task):
+                pass
+        sets = task.workspace.data[:-1] if task.image_set else task.workspace.data
+        if not (sets or task.local_files):
+            return ""
+        without_image = msgspec.structs.replace(task, workspace=msgspec.structs.replace(task.workspace, data=sets))
+        folder = await held.enter_async_context(self._data.folder_of(without_image))
+        return str(folder.relative_to(self._base))
 
 
 class OwnContainers(Containers):
@@ -130,11 +165,16 @@ class OwnContainers(Containers):
         with contextlib.suppress(OSError):
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         is_usable = os.access(folder, os.W_OK) and not forbids_execution(folder) and not is_shared(folder)
-        # A temporary directory may be in memory, so if the cache's disk is full, only a small image goes there.
-        if not (is_usable and (task.workspace.data or measure_free_bytes(folder) > 2 * INLINE_UNPACKED_BYTES_MAX)):
+        # A temporary directory may be in memory, so if the cache's disk is full, only a small job goes there.
+        is_large = task.workspace.data or task.local_files
+        if not (is_usable and (is_large or measure_free_bytes(folder) > 2 * INLINE_UNPACKED_BYTES_MAX)):
             folder = Path(stack.enter_context(temporary_place())) / "containers"
         super().__init__(folder, slots)
         self._roots.note = note
+
+    async def _test_entries(self, image: bytes, processor: str) -> tuple[str, ...]:
+        """Skip these tests, because the user's own run is offered to nobody, and reports its own failure."""
+        return ()
 
 
 def temporary_place() -> tempfile.TemporaryDirectory[str]:
@@ -169,7 +209,10 @@ def container_command(task: ContainerTask, image: ImageUnpacked) -> JailCommand:
         image=".",
         image_folder=image.working_folder if is_named or IN_WORKDIR in task.entry.split() else "",
         scratch_folder=image.scratch_folder,
-        advises_on_writes=task.is_revised,
+        advises_on_writes=task.version == 2,
+        has_writable_root=task.version >= 3,
+        is_log_voted=task.profile == REPEATABLE and not task.workspace.vote_on,
+        disk_folder=choose_disk_folder(task, task.started_ms) if task.version >= 3 else "",
     )
     if not task.is_pinned:
         return command
@@ -194,13 +237,14 @@ def probe_image() -> bytes:
 
 def trials(image: bytes, processor: str) -> list[ContainerTrial]:
     """Return self-tests for features that a working jail may still lack: overlay mounts and fixed memory addresses."""
-    cases = [(IN_IMAGE_FOLDER, True, b""), (IS_REVISED, False, b"")]
+    scripts = {1: IN_IMAGE_FOLDER, 2: IS_REVISED, 3: HAS_WRITABLE_ROOT}
+    cases = [(script, version, b"") for version, script in scripts.items()]
     if processor == PINNED_PROCESSOR:
-        cases += [(IS_PINNED, False, pins_digest()), (f"{IS_PINNED} && {IN_IMAGE_FOLDER}", True, pins_digest())]
-        cases += [(f"{IS_PINNED} && {IS_REVISED}", False, pins_digest())]
+        cases += [(IS_PINNED, 1, pins_digest())]
+        cases += [(f"{IS_PINNED} && {script}", version, pins_digest()) for version, script in scripts.items()]
     found = []
-    for script, in_workdir, pins in cases:
-        version = 2 if IS_REVISED in script else 1
+    for script, version, pins in cases:
+        in_workdir = version == 1 and IN_IMAGE_FOLDER in script
         task = ContainerTask(
             id=b"self-test container",
             module=image,

@@ -67,6 +67,7 @@ class ImageRoots:
         self.note: Callable[[str], None] = lambda line: None
         self._folder = folder
         self._cache = _open_cache(folder)
+        self.cache_folder = self._cache.folder
         self._supervisors = supervisors
         self._unpacking_large = asyncio.Lock()
         self._unattended: set[asyncio.Task[contextlib.ExitStack]] = set()

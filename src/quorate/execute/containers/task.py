@@ -28,6 +28,10 @@ NEEDS_NEWER_PROVIDERS = (
     "an image above 128 MiB, or above 1 GiB unpacked, needs providers of release 0.6.0 that run containers for its "
     "processor; have such providers start with --containers, pass --here, or use a smaller image"
 )
+NEEDS_LARGE_FILES = (
+    "a container with data sets, more than 64 MiB of files or of output, or more than 4 GiB of memory needs providers "
+    "of release 0.7.0; have such providers start with --containers, or pass --here"
+)
 UNPACKED_BYTES_PER_MS = 1_000
 """The slowest unpacking rate that the timeouts allow for."""
 

@@ -74,5 +74,10 @@ def blobs_of(job: Job, number: int = 0) -> tuple[tuple[str, Digest], ...]:
 
 
 def is_revised(program: Program) -> bool:
-    """Return whether the program is a container with the flag `v2`: it gets a user name, /var/tmp and a large image."""
+    """Return whether the program is a container of version 2 or later, which may have a large image."""
     return kind_of(program).is_revised(program)
+
+
+def is_large_container(program: Program) -> bool:
+    """Return whether the program is a container of version 3 or later, which may have large files and data sets."""
+    return is_revised(program) and kind_of(program).allows_large(program)

@@ -1,5 +1,5 @@
-"""Containers: the program is a saved image, and its command is part of the input. `execute/containers/` runs them. A
-*revised* one (entry flag `v2`) may send a large image as a data set. A *pinned* one runs with the determinism shim."""
+"""Containers: the program is a saved image, and its command is part of the input. `execute/containers/` runs them,
+and its `task.py` describes the versions of their entry. A *pinned* container runs with the determinism shim."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import msgspec
 
 from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.execute.containers.task import (
+    NEEDS_LARGE_FILES,
     NEEDS_NEWER_PROVIDERS,
     UNPACKED_BYTES_PER_MS,
     ContainerTask,
@@ -40,6 +41,7 @@ class ContainerKind(ProgramKind):
     suffix = ".tar"
     profiles: tuple[str, ...] = (COMMAND, REPEATABLE)
     any_engine = True  # members may run different engines
+    reads_data = True
     copies_data = True
     allows_named_votes = True
     runs_in_client = False
@@ -59,9 +61,11 @@ class ContainerKind(ProgramKind):
     def require_options(self, core: JobCore) -> None:
         withheld = [word for word in GIVEN if word not in core.program.given]
         unsupported = [layer for layer in core.demands.jail_layers_min if layer not in LAYERS]
+        # Before version 3, the only data set that a job can have is the large image of version 2.
+        has_unreadable_data = not self.allows_large(core.program) and len(core.data) > self.is_revised(core.program)
         for field, is_set, reason, fix in (
             ("without", withheld, f"cannot be denied {', '.join(withheld)}", "omit this option"),
-            ("data", core.data[self.is_revised(core.program) :], "cannot read data sets", "use --file or --dir"),
+            ("data", has_unreadable_data, "with this entry cannot read data sets", "use the entry with the flag v3"),
             ("array", core.is_array, "runs once in a job", "submit one job for each input"),
             ("dependencies", core.program.dependencies, "cannot link dependencies", "omit the dependencies"),
             ("tier", core.program.wasm_tier != "none", "has no WebAssembly tier", "omit this option"),
@@ -77,6 +81,9 @@ class ContainerKind(ProgramKind):
 
     def is_revised(self, program: Program) -> bool:
         return entry_version(program.entry) >= 2
+
+    def allows_large(self, program: Program) -> bool:
+        return entry_version(program.entry) >= 3
 
     def require_data_use(self, program: Program, *, private: bool) -> None:
         """Allow the data set of a large image. An image is no secret, so a public job may publish its key."""
@@ -99,6 +106,8 @@ class ContainerKind(ProgramKind):
             fix = "restart the providers with quorate node start --containers or quorate localnet up --containers"
             return "no provider runs containers", fix
         processor = program.entry.partition(" ")[0]
+        if processor in others and self.allows_large(program):
+            return "no provider runs containers with large files", NEEDS_LARGE_FILES
         if processor in others and self.is_revised(program):
             return "no provider can take the image", NEEDS_NEWER_PROVIDERS
         if processor in others:

@@ -84,7 +84,7 @@ def _with_carried_starter(command: JailCommand, task: Task) -> JailCommand:
     return pinned(command, digest("native random", task.digest, given))
 
 
-def _disk_folder(task: Task, started_ms: int) -> str:
+def choose_disk_folder(task: Task, started_ms: int) -> str:
     """Return the directory for the job's files, or "" to keep them in memory. Only memory can enforce `disk_bytes`."""
     is_wanted = task.keeps_files_on_disk and task.limits.output_bytes > OUTPUT_BYTES_MAX and not task.limits.disk_bytes
     return task.result_folder if is_wanted and started_ms < DISK_CLOCK_MS_MAX else ""
@@ -106,7 +106,7 @@ def _with_edition_starter(command: JailCommand, task: Task, edition: Edition, st
     reserved = (f"{SETTINGS_FILE}/", f"{starter.path}/")  # also drop directories with these names
     own_files = (file for file in workspace.files if not f"{file.path}/".startswith(reserved))
     started_ms = settings.clock_ms or task.started_ms
-    disk_folder = _disk_folder(task, started_ms)
+    disk_folder = choose_disk_folder(task, started_ms)
     command = msgspec.structs.replace(
         command,
         limits=msgspec.structs.replace(task.limits, allows_large=True),

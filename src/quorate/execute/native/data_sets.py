@@ -41,9 +41,14 @@ _Inputs: TypeAlias = tuple[tuple[DataSet, ...], tuple[LocalFile, ...]]
 
 
 class OpenedData:
-    """The decrypted data sets in use. Each directory is locked, so that `sweep` can recognize leftovers of a crash."""
+    """The decrypted data sets in use. Each directory is locked, so that `sweep` can recognize leftovers of a crash.
 
-    def __init__(self, folder: Path, *, is_traced: bool = False) -> None:
+    With `is_layer`, a directory will be the lower layer of a container's overlay. An overlay does not see mounts, so
+    local files are then copied, and it lets the guest change only files that the guest owns.
+    """
+
+    def __init__(self, folder: Path, *, is_traced: bool = False, is_layer: bool = False) -> None:
+        self._is_layer = is_layer
         self._owner = os.geteuid() or (0 if is_traced else NOBODY)
         self._is_traced = is_traced
         self._folder = folder
@@ -64,7 +69,7 @@ class OpenedData:
         WorldError if files were deleted meanwhile, as a cache cleaner may do because of their old timestamps."""
         sets = task.workspace.data, task.local_files
         if sets not in self._copies:
-            self._copies[sets] = _PlainCopy(self._folder, self._owner)
+            self._copies[sets] = (_LayerCopy if self._is_layer else _PlainCopy)(self._folder, self._owner)
         self._users[sets] += 1
         try:
             copy = self._copies[sets]
@@ -149,7 +154,7 @@ class _PlainCopy:
                 )
             for index in range(len(task.workspace.data)):
                 await self._write(task, index)
-            await asyncio.to_thread(self._make_mount_points, task.local_files)
+            await asyncio.to_thread(self._add_local_files, task.local_files)
             await asyncio.to_thread(self._hand_over)
             self._is_whole = True
 
@@ -174,7 +179,8 @@ class _PlainCopy:
     def _has_room(self, size_bytes: int) -> bool:
         return size_bytes <= shutil.disk_usage(self.folder).free - SPARE_BYTES
 
-    def _make_mount_points(self, files: tuple[LocalFile, ...]) -> None:
+    def _add_local_files(self, files: tuple[LocalFile, ...]) -> None:
+        """Create an empty mount point for each file."""
         self._copied.clear()
         for file in files:
             path = self.folder / file.path
@@ -209,3 +215,22 @@ class _PlainCopy:
             os.utime(path, (DATE_S, DATE_S))
         if self._owner != os.geteuid():
             os.chown(self.folder, self._owner, self._owner)
+
+
+class _LayerCopy(_PlainCopy):
+    def _add_local_files(self, files: tuple[LocalFile, ...]) -> None:
+        """Copy the files. Raise TooLarge if the disk has no room, and InvalidField if a file changes."""
+        if files and not self._has_room(sum(file.size_bytes for file in files)):
+            message = f"{self.folder.parent} has too little free space for a copy of the container's large inputs"
+            raise TooLarge(message, field="files", fix="free some space, or set XDG_CACHE_HOME to a larger disk")
+        require_unchanged(files)
+        super()._add_local_files(files)
+        for file in files:
+            self._copy(file)
+        require_unchanged(files)
+
+    def _hand_over(self) -> None:
+        super()._hand_over()
+        for path in self.folder.rglob("*"):
+            path.chmod(0o755)  # like the job's small files
+            os.chown(path, self._owner, os.getegid() if self._owner == os.geteuid() else self._owner)

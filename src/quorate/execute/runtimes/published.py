@@ -10,11 +10,12 @@ from typing import Any, NamedTuple
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import InvalidField
+from quorate.execute.containers.task import entry_version
 from quorate.execute.packages.original_file import OriginalFile
 from quorate.execute.runtimes.known_starters import KnownStarter, load_starters
 from quorate.model.locks.runtime import Runtime
 from quorate.model.offer import CAPABILITIES_MAX
-from quorate.model.program import GIVEN, RUNTIME, Program
+from quorate.model.program import CONTAINER_DISK, GIVEN, NATIVE_DISK, RUNTIME, Program
 from quorate.model.serialization.codec import encode
 from quorate.model.units import MIB, Digest
 
@@ -146,14 +147,17 @@ def is_preloaded(program: Program) -> bool:
 
 
 def fit_capabilities(capabilities: tuple[str, ...]) -> tuple[str, ...]:
-    """Drop capabilities until they fit into an offer. Only preloaded editions are dropped, those of the oldest starters
-    first. They merely save time, and every client that supports one also accepts the plain edition."""
+    """Drop capabilities until they fit into an offer. Preloaded editions are dropped first, beginning with the
+    oldest starters. They merely save time, and every client that supports one also accepts the plain edition. Files on
+    disk and the third entry of containers follow, so that whatever fitted in release 0.6.0 is still offered."""
     excess = len(capabilities) - CAPABILITIES_MAX
     if excess <= 0:
         return capabilities
     editions = [edition for known in published() for edition in known.editions]
     by_starter = zip(*(edition.preloaded for edition in editions), strict=True)
     spare = [one.capability for preloaded in by_starter for one in preloaded if one.capability in capabilities]
+    spare += [name for name in (CONTAINER_DISK, NATIVE_DISK) if name in capabilities]
+    spare += [name for name in reversed(capabilities) if entry_version(name) >= 3]
     return tuple(name for name in capabilities if name not in spare[:excess])
 
 

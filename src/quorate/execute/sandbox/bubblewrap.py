@@ -79,12 +79,7 @@ def _list_options(command: JailCommand, files: dict[str, int]) -> Iterator[tuple
     `files` maps read-only paths in the sandbox to file descriptors of their content.
     """
     if command.image:
-        yield "--ro-bind", scratch.BASE / command.image, "/"
-        yield "--bind", scratch.place("/tmp"), "/tmp"
-        if command.scratch_folder:
-            yield "--bind", scratch.place(scratch.IMAGE_SCRATCH), command.scratch_folder
-        for folder in filter(None, (command.folder, command.image_folder)):
-            yield "--bind", scratch.MERGED if command.image_folder else scratch.place(folder), folder
+        yield from _list_image_mounts(command)
     else:
         yield "--bind", scratch.TREE, "/"
     yield from OPTIONS
@@ -98,6 +93,28 @@ def _list_options(command: JailCommand, files: dict[str, int]) -> Iterator[tuple
     # As options, these reach the command only. In the environment, LD_PRELOAD would act on bubblewrap itself.
     for entry in command.environment:
         yield "--setenv", *entry.split("=", 1)
+
+
+def _list_image_mounts(command: JailCommand) -> Iterator[tuple[object, ...]]:
+    """Yield the options that mount a container's root, its scratch directories and its working directory."""
+    image = scratch.BASE / command.image
+    if command.has_writable_root:
+        yield "--bind", scratch.ROOT, "/"
+    else:
+        yield "--ro-bind", image, "/"
+    # An overlay is slower than a plain directory, and cannot rename every directory. So /tmp stays in a writable root
+    # only if the image has something there.
+    if not command.has_writable_root or _is_empty_folder(image / "tmp"):
+        yield "--bind", scratch.place("/tmp"), "/tmp"
+    if command.scratch_folder:
+        yield "--bind", scratch.place(scratch.IMAGE_SCRATCH), command.scratch_folder
+    source = scratch.MERGED if scratch.list_folder_layers(command) else scratch.place(command.folder)
+    for folder in filter(None, (command.folder, command.image_folder)):
+        yield "--bind", source, folder
+
+
+def _is_empty_folder(path: Path) -> bool:
+    return not path.is_symlink() and path.is_dir() and not os.listdir(path)
 
 
 def set_limits(command: JailCommand, without: int | None = None) -> None:

@@ -62,7 +62,13 @@ class JailCommand(msgspec.Struct, frozen=True, kw_only=True):
     folder: str = "/.job"
     started_ms: int = 0  # the time at which the determinism shim's clock begins
     image: str = ""
-    """The directory to mount as a read-only root. If this is "", the root is an empty directory in memory."""
+    """The directory to mount as the root, which no run can change. If this is "", the root is an empty directory."""
+    has_writable_root: bool = False
+    """Whether the image gets an overlay that takes the run's changes. They are discarded, and the log names them."""
+    is_log_voted: bool = False
+    """Whether providers must write the same log, which must then not name a file whose name could be random."""
+    inputs_layer: str = ""
+    """For a writable root: the directory with the large inputs, on which the working directory is overlaid."""
     image_folder: str = ""
     """A directory in the image, as a path without symlinks. The working directory is overlaid on it."""
     scratch_folder: str = ""

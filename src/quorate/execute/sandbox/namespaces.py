@@ -11,6 +11,7 @@ import ctypes
 import os
 import select
 import signal
+from collections.abc import Sequence
 from pathlib import Path
 
 from quorate.errors import UnsupportedMachine
@@ -57,13 +58,15 @@ def mount_memory(target: Path, size_bytes: int, entries: int) -> None:
     _mount("tmpfs", target, "tmpfs", _NO_SETUID_OR_DEVICES, f"size={size_bytes},nr_inodes={entries},mode=700")
 
 
-def mount_overlay(target: Path, lower: Path, upper: Path, spare: Path) -> None:
-    """Mount `upper` over `lower` at `target`. Changes go to `upper`, and `spare` is the overlay's work directory. Only
-    `lower` may have an untrusted name, because it enters the mount options as a descriptor and not as text."""
-    below = os.open(lower, os.O_PATH | os.O_DIRECTORY)
-    options = f"lowerdir=/proc/self/fd/{below},upperdir={upper},workdir={spare},userxattr"
-    _mount("overlay", target, "overlay", _NO_SETUID_OR_DEVICES, options)
-    os.close(below)
+def mount_overlay(target: Path, lowers: Sequence[Path], upper: Path, spare: Path, *options: str) -> None:
+    """Mount `upper` over `lowers` at `target`. Changes go to `upper`, and `spare` is the overlay's work directory. Only
+    `lowers` may have untrusted names, because they enter the mount options as descriptors and not as text."""
+    below = [os.open(lower, os.O_PATH | os.O_DIRECTORY) for lower in lowers]
+    layers = ":".join(f"/proc/self/fd/{descriptor}" for descriptor in below)
+    words = (f"lowerdir={layers}", f"upperdir={upper}", f"workdir={spare}", "userxattr", *options)
+    _mount("overlay", target, "overlay", _NO_SETUID_OR_DEVICES, ",".join(words))
+    for descriptor in below:
+        os.close(descriptor)
 
 
 def cover_with_overlay(folder: Path, empty: int) -> None:

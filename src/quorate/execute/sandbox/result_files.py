@@ -74,6 +74,8 @@ def _find_results(command: JailCommand, work: Path) -> tuple[dict[str, Path], li
     before: dict[str, bytes | Path] = {file.path: file.content for file in command.files}
     inputs = find_inputs(command) if command.limits.allows_large else {}
     before |= {target.removeprefix(f"{command.inputs_target}/"): source for target, source in inputs.items()}
+    if command.inputs_layer:  # the overlay copies a file that is opened for writing, even if nothing is written
+        before |= {path: Path(entry) for path, entry in _list_entries(scratch.BASE / command.inputs_layer, "")}
     sources = {}
     left_out = []
     for path, entry in _list_entries(work, ""):

@@ -29,6 +29,7 @@ from quorate.execute.sandbox.command import JailCommand, JailHandles
 from quorate.execute.sandbox.messages import JailProgress, RunCommand
 from quorate.execute.sandbox.observer import Observer
 from quorate.execute.sandbox.result_scan import build_disk_full_error
+from quorate.execute.sandbox.stray_files import describe_stray_files
 from quorate.execute.sandbox.usage import JailUsage, TracedUsage, count_started_threads, list_processes
 from quorate.files.file_formatting import some
 from quorate.model.claim import FUEL_PER_CPU_MS
@@ -297,6 +298,8 @@ class _Jail:
         # runs that are not observed must log like earlier releases
         if collected.left_out and self._command.is_observed:
             self._log.add(f"left out: {some(sorted(collected.left_out))}\n".encode())
+        if self._command.has_writable_root:
+            self._remark_on_stray_files()
         return Execution(
             status=RunStatus.NONZERO_EXIT if code else RunStatus.SUCCESS,
             exit_code=code,
@@ -304,6 +307,12 @@ class _Jail:
             log=bytes(self._log.kept),
             files=collected.files,
         )
+
+    def _remark_on_stray_files(self) -> None:
+        changes = scratch.place(scratch.ROOT_CHANGES)
+        if remark := describe_stray_files(self._command, changes, scratch.BASE / self._command.image):
+            is_line_open = self._log.kept and not self._log.kept.endswith(b"\n")
+            self._log.add(b"\n" + remark if is_line_open else remark)
 
     def _detect_exhausted_resource(self) -> Execution | None:
         """Return the result to report for a run that failed for lack of processes, inodes or space, or else None.

@@ -1,8 +1,9 @@
 """The directories in which a jail can write. They are in memory, in the namespace of the process that supervises it.
 
 BASE shows the directory from which the mounts come, TREE has the writable files, and SHARED is /dev/shm. MERGED is the
-overlay on a directory of a container image, and SPARE its work directory. `disk_tree` may put TREE on a disk. The
-tracer has no namespaces or overlays, so with `is_traced` the first three are in a temporary directory.
+overlay that is a container's working directory, and SPARE its work directory. A container with a writable root has a
+second overlay at ROOT, and keeps all directories of both in TREE. `disk_tree` may put TREE on a disk. The tracer has no
+namespaces or overlays, so with `is_traced` the first three are in a temporary directory.
 """
 
 from __future__ import annotations
@@ -18,11 +19,16 @@ from quorate.model.units import KIB
 TOP = Path("/tmp")
 BASE, TREE, SHARED, MERGED, SPARE = FOLDERS = tuple(TOP / name for name in ("base", "tree", "shm", "merged", "spare"))
 RESULTS = SPARE
-"""The mount of the directory for large results, if TREE is stored in it. SPARE is free, as only images need it."""
+"""The mount of the directory for large results, if TREE is stored in it. Only a read-only image needs SPARE."""
+ROOT = TOP / "root"
 PROGRESS = TOP / "progress"
 OBSERVATIONS = TOP / "observations"
 IMAGE_SCRATCH = "/scratch"
 """The path in the writable tree that backs `JailCommand.scratch_folder`."""
+ROOT_CHANGES, ROOT_SPARE, FOLDER_SPARE = "/root-changes", "/root-spare", "/folder-spare"
+"""The paths in the writable tree of the upper directory of ROOT, and of the work directories of ROOT and MERGED."""
+OVERLAY_OPTIONS = ("xino=on", "volatile")
+"""Inode numbers must not change during a run. Without `volatile`, the end of a run would flush the whole disk."""
 ENTRIES_MAX = 4 * FILES_MAX
 ENTRY_BYTES = KIB
 """The approximate kernel memory of an empty file."""
@@ -98,16 +104,35 @@ def _mount_overlays(command: JailCommand, unshared: set[str]) -> None:
     would count towards the limits of the job.
     """
     empty = os.open(MERGED, os.O_PATH | os.O_DIRECTORY)
-    if command.image_folder:  # first: the kernel stacks at most two overlays, and the host may use one
-        lower = BASE / command.image / command.image_folder.lstrip("/")
-        namespaces.mount_overlay(MERGED, lower, place(command.folder), SPARE)
-    shared = {command.image, *(mount.source for mount in command.mounts if not mount.is_writable)}
+    shared = {mount.source for mount in command.mounts if not mount.is_writable}
+    if command.has_writable_root:
+        _mount_writable_overlays(command)
+    else:
+        shared.add(command.image)
+        if command.image_folder:  # first: the kernel stacks at most two overlays, and the host may use one
+            namespaces.mount_overlay(MERGED, list_folder_layers(command), place(command.folder), SPARE)
     writable = [BASE / mount.source for mount in command.mounts if mount.is_writable]
     for source in sorted(filter(None, shared - unshared)):
         # Skip a source that contains a writable mount. It is not shared, and an overlay would make it read-only.
         if not any(folder.is_relative_to(BASE / source) for folder in writable):
             namespaces.cover_with_overlay(BASE / source, empty)
     os.close(empty)
+
+
+def _mount_writable_overlays(command: JailCommand) -> None:
+    for folder in (ROOT, place(ROOT_CHANGES), place(ROOT_SPARE), place(FOLDER_SPARE)):
+        folder.mkdir()
+    namespaces.mount_overlay(ROOT, [BASE / command.image], place(ROOT_CHANGES), place(ROOT_SPARE), *OVERLAY_OPTIONS)
+    if layers := list_folder_layers(command):
+        namespaces.mount_overlay(MERGED, layers, place(command.folder), place(FOLDER_SPARE), *OVERLAY_OPTIONS)
+
+
+def list_folder_layers(command: JailCommand) -> list[Path]:
+    """Return the directories whose files appear in a container's working directory, the uppermost first."""
+    layers = [BASE / command.inputs_layer] if command.inputs_layer else []
+    if command.image_folder:
+        layers.append(BASE / command.image / command.image_folder.lstrip("/"))
+    return layers
 
 
 def is_on_disk() -> bool:
