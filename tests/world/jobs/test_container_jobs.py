@@ -250,3 +250,36 @@ def test_the_node_refuses_what_a_container_cannot_do_and_says_how_to_turn_them_o
         assert error.fix.endswith("quorate localnet up --containers")
 
     play(story, providers=3)
+
+
+@pytest.mark.parametrize(
+    ("words", "options", "advice"),
+    [
+        (["sh", "-c", "tool <ref.fa | tool -db db/nt"], {}, "--file ref.fa --dir db"),
+        (["bash", "-e", "-lc", 'tool --in="db/nt.idx" *.fa'], {}, "--file db/nt.idx --file ref.fa"),
+        (["sh", "run.sh"], {}, "--file ref.fa --file run.sh"),
+        (["sh", "-c", "tool -o out/a.bam"], {}, "--dir out"),
+        (["sh", "-c", "mkdir -p out && tool > out/a.bam && tool out/a.bam # ref.fa"], {}, ""),
+        (["sh", "-c", "tool > ref.fa; tool ref.fa /db missing"], {}, ""),
+        (["sh", "run.sh"], {"dir": (".",)}, ""),
+        (["tool", "-c", "cat ref.fa"], {}, ""),
+    ],
+)
+def test_a_note_names_the_unsent_files_of_a_shell_command(
+    words: list[str], options: dict[str, Any], advice: str, capfd: pytest.CaptureFixture[str]
+) -> None:
+    programs = layer(entry("opt/tool"), entry("opt/sh"), entry("opt/bash"))
+    Path("tool.tar").write_bytes(oci_archive([programs], {"config": {"Env": ["PATH=/opt"]}}))
+    for name in ("ref.fa", "db/nt.idx", "out/a.bam", "run.sh"):
+        Path(name).parent.mkdir(exist_ok=True)
+        Path(name).write_text("tool ref.fa\n")
+    sent = decode(drafted(*words, **options).input, RunInput).workspace.files
+    assert capfd.readouterr().err.partition("to send that, pass ")[2].partition("\n")[0] == advice
+    assert options or {file.path for file in sent} <= {"run.sh"}
+
+
+def test_a_file_that_the_image_has_needs_no_note(capfd: pytest.CaptureFixture[str]) -> None:
+    start = {"Cmd": ["/bin/sh", "-c", "cat lines"], "WorkingDir": "/app"}
+    Path("tool.tar").write_bytes(oci_archive([layer(entry("bin/sh"), entry("app/lines"))], {"config": start}))
+    drafted()
+    assert "the shell command names" not in capfd.readouterr().err

@@ -72,6 +72,7 @@ class ContainerStart(NamedTuple):
     choices: tuple[tuple[Program, bytes], ...]
     request: RunRequest
     local_files: tuple[LocalFile, ...]
+    is_in_image: Callable[[str], bool]  # whether the image has this path in the directory where the command starts
 
 
 def container_start(request: RunRequest) -> ContainerStart:
@@ -106,7 +107,9 @@ def container_start(request: RunRequest) -> ContainerStart:
     choices = _list_choices(image, repeatable=request.repeatable, is_pinned=is_pinned, in_workdir=bool(folder))
     large = LocalFile(IMAGE_PATH, str(image.path), image.status.st_size, image.status.st_mtime_ns)
     request = replace(request, arguments=command, environment=environment)
-    return ContainerStart(choices, request, (large,) if image.is_large else ())
+    return ContainerStart(
+        choices, request, (large,) if image.is_large else (), lambda name: image.tree.has(f"{folder or WORK}/{name}")
+    )
 
 
 def _describe_hidden_files(paths: Sequence[str]) -> str:
@@ -278,7 +281,7 @@ class CheckedImage:
         self.content = _read_inline(path) if not stamp or self.status.st_size <= INLINE_BYTES_MAX else b""
         self._stamp = stamp
         self._folder = cache_folder() / "images" / blob_digest(stamp.encode() or self.content).hex()
-        digest, settings, tree = self.recall("tree and hidden files", _check, note)
+        digest, settings, tree = self.recall("tree with dates", _check, note)
         self.digest = Digest(bytes.fromhex(digest))
         self.settings = SavedImage(*settings)
         self.tree = RootTree.restore(tree)

@@ -30,6 +30,7 @@ from quorate.client.drafting.script_runtimes import (
     refuse_native_options,
 )
 from quorate.client.drafting.seeds import with_hidden_seed
+from quorate.client.drafting.shell_commands import note_unsent_in_shell
 from quorate.client.drafting.unsent_files import origin_of, send_unsent
 from quorate.client.records.draft_origin import PulledImage, SeedKind
 from quorate.client.script_variants import Choices, ScriptVariants
@@ -98,6 +99,7 @@ class Runnable(NamedTuple):
     image: tuple[LocalFile, ...] = ()
     pulled: PulledImage | None = None
     choices: Choices = ()
+    is_in_image: Callable[[str], bool] = lambda path: False  # whether a container has its own file of this name
 
 
 def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder:
@@ -155,6 +157,8 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
             origin, sent=sent, job=job, writes=tuple(writes), left_out=tuple(sieve.left_out), seed_kind=seed_kind
         )
         origin = msgspec.structs.replace(origin, image=runnable.pulled)
+        if request.container and not request.is_uploaded:
+            note_unsent_in_shell(request, workspace, sent, runnable.is_in_image)
         is_call = any(step.kind == "function" for step in runnable.steps)
         builder.drafted(origin, partial(send_unsent, request, workspace, script, is_function=is_call), lanes, request)
     if request.cores is not None:
@@ -367,7 +371,9 @@ def _container(request: RunRequest) -> tuple[RunRequest, Runnable]:
         ImportantNote("the image is not sealed; it runs on the provider's kernel, which is the only security boundary")
     )
     name, *arguments = start.request.arguments
-    runnable = Runnable(Builder(), name, image=start.local_files, pulled=pulled, choices=start.choices)
+    runnable = Runnable(
+        Builder(), name, image=start.local_files, pulled=pulled, choices=start.choices, is_in_image=start.is_in_image
+    )
     return replace(start.request, arguments=arguments), runnable
 
 
