@@ -338,7 +338,9 @@ class Client(ProductNamespaces):
             best = as_sold(best, offers, quotes[0][1].removed) if best.program.function else best
             draft = within_offers(best, offers, quotes[0][1].removed)
             draft = raise_to_offers(draft, offers, self.genesis.caps.limits)
-        return Fitted(draft, await self.quote(draft))
+        quote = await self.quote(draft)
+        draft.note_choice()
+        return Fitted(draft, quote)
 
     def report_uploads(self, progress: DataProgress | None) -> None:
         """Set a callback that reports progress while large inputs are uploaded.
@@ -383,6 +385,7 @@ class Client(ProductNamespaces):
     async def _prepare_draft(self, draft: Draft, key: str = "") -> Draft:
         """Choose the draft's runtime, bind it to one build of its function if needed, and buy any reservation."""
         draft = await self.lanes.chosen(draft, key)
+        draft.note_choice()
         if depends_on_build(draft) and not (await self.placer.placed([draft]))[0].is_here:
             draft = await with_one_build(draft, self.quote)
         return await self.reservations.for_job(draft, key) if draft.buy else draft

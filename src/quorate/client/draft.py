@@ -303,6 +303,11 @@ class Draft:
         older = tuple(choice for choice in self.choices if not is_large_container(choice[0]))
         return replace(self, choices=older) if 0 < len(older) < len(self.choices) else self
 
+    def note_choice(self) -> None:
+        """Tell the user, once, what follows from the program that was chosen among `choices`. For internal use."""
+        if self.request:
+            self.request.on_chosen(self.program.entry)
+
     def require_protections(self) -> None:
         """Raise a UserError unless a private job has all three protections, and a public one has none.
 

@@ -100,6 +100,8 @@ class RunRequest:
     lock_packages: Callable[[Any, Callable[[str], None]], Any] | None = None
     """For a copy of a native job: replaces the function `lock_packages`, whose types this module may not import."""
     note: Callable[[str], None] = lambda line: None
+    on_chosen: Callable[[str], None] = lambda entry: None
+    """For a container: prints the notes about the entry that was chosen for the job. `builder_of` sets this field."""
     recorded: Sequence[str] = ()
     """The files that an observed run of the same command read. They count as needed even if no script names them."""
     old_results: Collection[str] = ()

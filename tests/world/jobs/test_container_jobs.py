@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import dataclasses
+import json
 import os
 from pathlib import Path
 from typing import Any
 
 import pytest
 from tests.support.job_drafts import draft_of
-from tests.support.programs.images import entry, layer, link
+from tests.support.programs.images import entry, join_archives, layer, link
 from tests.world.simulation.world import World, play
 
 from quorate.cli.jobs.explain_output import refusal
@@ -89,11 +90,11 @@ def test_the_client_refuses(options: dict[str, Any], error: type[UserError], wor
         drafted("tool", **options)
 
 
-def list_notes(*layers: bytes) -> list[str]:
+def list_notes(*layers: bytes, choice: int = -1) -> list[str]:
     Path("tool.tar").write_bytes(oci_archive([layer(entry("opt/tool")), *layers], {"config": START}))
     notes: list[str] = []
-    container_start(RunRequest(program="tool.tar", container=True, note=notes.append))
-    return notes
+    builder_of(RunRequest(program="tool.tar", container=True, note=notes.append)).build().variants[choice].note_choice()
+    return notes[1:]  # the first says that the image is not sealed
 
 
 def test_a_note_names_the_files_of_an_image_that_no_run_sees() -> None:
@@ -105,6 +106,39 @@ def test_a_note_names_the_files_of_an_image_that_no_run_sees() -> None:
     assert "'/tmp/4' and 2 more;" in list_notes(layer(*(entry(f"tmp/{number}") for number in range(7))))[0]
     assert "'/tmp/kept';" in list_notes(layer(entry("var/tmp/kept"), link("tmp", "var/tmp")))[0]
     assert list_notes(layer(link("tmp", "tmp"))) == []
+    assert list_notes(layer(entry("tmp/rate")), choice=0) == []
+    assert "a new /proc, " in list_notes(layer(entry("tmp/rate"), entry("proc/x")), choice=0)[0]
+
+
+def list_entries(image: bytes, *words: str) -> list[str]:
+    Path("tool.tar").write_bytes(image)
+    return [variant.program.entry for variant in drafted(*words).variants]
+
+
+def test_an_image_that_older_providers_refuse_gets_only_version_3() -> None:
+    tool, settings = layer(entry("opt/tool"), entry("tmp/app/run")), {"config": START, "architecture": "amd64"}
+    assert list_entries(oci_archive([tool], settings)) == ["amd64 v3", "amd64 v2", "amd64"]
+    assert list_entries(oci_archive([tool], settings), "/tmp/app/run") == ["amd64 v3"]
+    assert list_entries(oci_archive([tool, b""], settings)) == ["amd64 v3"]
+
+
+def test_an_archive_offers_each_processor_whose_image_starts_alike(capfd: pytest.CaptureFixture[str]) -> None:
+    def part(processor: str, start: dict[str, list[str]]) -> tuple[bytes, dict[str, object]]:
+        return oci_archive([layer(entry("opt/tool"))], {"config": start, "architecture": processor}), {}
+
+    assert len(list_entries(join_archives(part("arm64", START | {"Cmd": ["-x"]}), part("amd64", START)))) == 1
+    assert sorted(list_entries(join_archives(part("arm64", START), part("amd64", START)))) == ["amd64 v3", "arm64 v3"]
+    (chosen,) = (variant for variant in drafted().variants if variant.program.entry == "arm64 v3")
+    chosen.note_choice()
+    chosen.note_choice()
+    assert capfd.readouterr().err.count("has images for amd64 and arm64; the job uses arm64") == 1
+
+
+def test_each_version_states_the_size_of_its_own_root(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(containers, "INLINE_BYTES_MAX", 0)
+    list_entries(oci_archive([layer(entry("opt/tool"), entry("tmp/rate", b"7"))], {"config": START}))
+    sizes = [json.loads(variant.module)["disk_bytes"] for variant in drafted().variants]
+    assert sizes == [7 * 4096 + 1, 6 * 4096]
 
 
 @pytest.mark.parametrize("options", [{}, {"file": ("large",)}, {"dir": (".",)}, {"data": ("large",)}])

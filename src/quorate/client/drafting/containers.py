@@ -14,6 +14,7 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from functools import cache, partial
 from itertools import islice
 from pathlib import Path
 from typing import IO, Any, NamedTuple
@@ -24,8 +25,16 @@ from cachetools import LRUCache
 from quorate import __version__
 from quorate.client.drafting.input_sources import content_of
 from quorate.crypto.digests import blob_digest, stream_digest
-from quorate.errors import InvalidField, TooLarge, UnreadableFile, WorldError
-from quorate.execute.containers.archive import FIELD, PIECE_BYTES, SavedImage, entries, read_image, wrap_archive_errors
+from quorate.errors import InvalidField, TooLarge, UnreadableFile, UserError, WorldError
+from quorate.execute.containers.archive import (
+    FIELD,
+    PIECE_BYTES,
+    PROCESSORS,
+    SavedImage,
+    entries,
+    read_images,
+    wrap_archive_errors,
+)
 from quorate.execute.containers.layers import PRELOAD, WORK, LayerFile, RootTree
 from quorate.execute.containers.task import (
     IMAGE_PATH,
@@ -36,8 +45,10 @@ from quorate.execute.containers.task import (
     START_VARIABLE,
     LargeImage,
     container_entry,
+    entry_version,
 )
 from quorate.execute.determinism.pinning import GLIBC_MIN, pins_digest
+from quorate.execute.worker_jail import machine_name
 from quorate.files.file_formatting import file_size
 from quorate.files.private import lock_folder, replace_file
 from quorate.files.user_cache import cache_folder
@@ -56,6 +67,7 @@ PIECES_MAX = 128
 """Only this many pieces of an executable are inspected, because they are held in memory."""
 _PT_INTERP, _SEGMENT_BYTES = b"\3\0\0\0", 56
 
+START_SETTINGS = ("environment", "entrypoint", "command", "working_dir")
 HIDDEN_FILES_SHOWN = 5
 IMAGES_KEPT = 32  # the most images that stay in the cache
 SLOW_CHECK_S = 1.5
@@ -78,8 +90,6 @@ class ContainerStart(NamedTuple):
 def container_start(request: RunRequest) -> ContainerStart:
     """Check the image of a request, and decide how it starts. Raises a UserError."""
     image = check_image(Path(request.program), request.note)
-    if image.tree.hidden_files:
-        request.note(ImportantNote(_describe_hidden_files(image.tree.hidden_files)))
     own = {name: value for name, _, value in (entry.partition("=") for entry in image.settings.environment)}
     environment = {**USUAL_ENVIRONMENT, **own, **request.environment}
     if request.arguments and not _goes_to_entrypoint(image, request, environment["PATH"]):
@@ -104,12 +114,24 @@ def container_start(request: RunRequest) -> ContainerStart:
         environment[START_VARIABLE] = folder
     path = _program_path(image.tree, command[0], environment["PATH"], folder)
     is_pinned = request.repeatable and can_pin(image, path, request.note)
-    choices = _list_choices(image, repeatable=request.repeatable, is_pinned=is_pinned, in_workdir=bool(folder))
+    usable = _list_entries(image, path, folder, is_pinned=is_pinned)
+    choices = tuple(_build_program(image, kind, entry, repeatable=request.repeatable) for kind, entry in usable)
     large = LocalFile(IMAGE_PATH, str(image.path), image.status.st_size, image.status.st_mtime_ns)
-    request = replace(request, arguments=command, environment=environment)
+    on_chosen = cache(partial(_note_chosen_entry, image, request.note))  # cached, so that each note is printed once
+    request = replace(request, arguments=command, environment=environment, on_chosen=on_chosen)
     return ContainerStart(
         choices, request, (large,) if image.is_large else (), lambda name: image.tree.has(f"{folder or WORK}/{name}")
     )
+
+
+def _note_chosen_entry(image: CheckedImage, note: Callable[[str], None], entry: str) -> None:
+    """Tell the user what follows from the entry with which the job runs."""
+    if len(image.processors) > 1:
+        used = entry.partition(" ")[0]
+        note(ImportantNote(f"the archive has images for {' and '.join(image.processors)}; the job uses {used}"))
+    has_tmp = entry_version(entry) >= 3
+    if hidden := [path for path in image.tree.hidden_files if not (has_tmp and path.startswith("/tmp/"))]:
+        note(ImportantNote(_describe_hidden_files(hidden)))
 
 
 def _describe_hidden_files(paths: Sequence[str]) -> str:
@@ -123,34 +145,44 @@ def _describe_hidden_files(paths: Sequence[str]) -> str:
     )
 
 
-def _list_choices(
-    image: CheckedImage, *, repeatable: bool, is_pinned: bool, in_workdir: bool
-) -> tuple[tuple[Program, bytes], ...]:
-    """Return the programs that can run the image, best first. They differ in the version of their entry, so that
-    providers of earlier releases can run the job too. Version 1 cannot have a large image."""
+def _list_entries(image: CheckedImage, program: str, folder: str, *, is_pinned: bool) -> list[tuple[str, str]]:
+    """Return the kinds and entries with which the image can run `program` in `folder`, best first. Older versions let
+    providers of earlier releases run the job too. They hide the image's /tmp, and version 1 has no large images."""
+    versions = [3]
+    if not (image.tree.needs_version_3 or program.startswith("/tmp/")):
+        versions += [2] if image.is_large else [2, 1]
+    has_workdir = bool(folder) and not folder.startswith("/tmp/")
+    kinds = {PINNED_CONTAINER: pins_digest(), CONTAINER: b""} if is_pinned else {CONTAINER: b""}
+    found = []
+    for kind, pins in kinds.items():
+        for version in versions:
+            in_workdir = has_workdir and version == 1
+            entry = container_entry(image.settings.processor, in_workdir=in_workdir, version=version, pins=pins)
+            found.append((kind, entry))
+    others = (name for name in image.disk_bytes if name != image.settings.processor)
+    return found + [(CONTAINER, container_entry(name, version=3)) for name in others]
+
+
+def _build_program(image: CheckedImage, kind: str, entry: str, *, repeatable: bool) -> tuple[Program, bytes]:
+    """Return the program that runs the image with this entry, and its bytes."""
     module, digest = image.content, image.digest
     if image.is_large:
-        module = msgspec.json.encode(LargeImage(image.digest, image.tree.disk_bytes))
+        disk_bytes = image.tree.older_disk_bytes
+        if entry_version(entry) >= 3:
+            disk_bytes = image.disk_bytes[entry.partition(" ")[0]]
+        module = msgspec.json.encode(LargeImage(image.digest, disk_bytes))
         digest = blob_digest(module)
-    kinds = {PINNED_CONTAINER: pins_digest(), CONTAINER: b""} if is_pinned else {CONTAINER: b""}
-    choices = []
-    for kind, pins in kinds.items():
-        entries = [container_entry(image.settings.processor, version=version, pins=pins) for version in (3, 2)]
-        if not image.is_large:
-            entries.append(container_entry(image.settings.processor, in_workdir=in_workdir, pins=pins))
-        for entry in entries:
-            program = Program(
-                kind=kind,
-                digest=digest,
-                size_bytes=len(module),
-                profile=REPEATABLE if repeatable else "command",
-                entry=entry,
-                wasm_tier="none",
-                dependencies=(),
-                given=GIVEN,
-            )
-            choices.append((program, module))
-    return tuple(choices)
+    program = Program(
+        kind=kind,
+        digest=digest,
+        size_bytes=len(module),
+        profile=REPEATABLE if repeatable else "command",
+        entry=entry,
+        wasm_tier="none",
+        dependencies=(),
+        given=GIVEN,
+    )
+    return program, module
 
 
 def _goes_to_entrypoint(image: CheckedImage, request: RunRequest, search_path: str) -> bool:
@@ -221,13 +253,17 @@ def _program_path(tree: RootTree, name: str, search_path: str, start: str) -> st
 def can_pin(image: CheckedImage, program: str, note: Callable[[str], None]) -> bool:
     """Return whether the image supports the determinism shim, which fixes the clock and random numbers. Notify the user
     if the shim cannot affect the image or `program`, the command's path in the image (which may be empty)."""
-    if why := image.recall("pins", lambda stream: _find_image_obstacle(read_image(stream), image.tree), note):
+    processor = image.settings.processor
+
+    def read(stream: IO[bytes]) -> SavedImage:
+        return read_images(stream)[processor]
+
+    if why := image.recall(f"pins {processor}", lambda stream: _find_image_obstacle(read(stream), image.tree), note):
         note(f"the image {why}, so it {UNPINNED_NOTE}")
         return False
     if file := image.tree.file(program):
-        why = image.recall(
-            f"pins {file}", lambda stream: _find_program_obstacle(_read_file(read_image(stream), file)), note
-        )
+        question = f"pins {processor} {file}"
+        why = image.recall(question, lambda stream: _find_program_obstacle(_read_file(read(stream), file)), note)
     if why:
         note(f"{program[:80]!r} {why}, so it {UNPINNED_NOTE}")
     return True
@@ -238,7 +274,7 @@ def _find_image_obstacle(image: SavedImage, tree: RootTree) -> str:
         return f"is for {image.processor}"
     if not tree.takes_preload():
         return f"has its own /{PRELOAD}"
-    paths = [f"/{path}" for path, _ in tree.walk()]
+    paths = [f"/{path}" for path, _ in tree.walk() if not path.startswith("tmp/")]
     if any("/ld-musl-" in path for path in paths) and not tree.file("/lib64/ld-linux-x86-64.so.2"):
         return "has musl instead of glibc"
     found = {file for path in paths if path.endswith("/libc.so.6") and (file := tree.file(path))}
@@ -273,7 +309,12 @@ def _read_file(image: SavedImage, file: LayerFile) -> bytes:
 
 class CheckedImage:
     """A saved image that providers accept. `stamp` changes with the file; a pipe has none, and must be small. `content`
-    is empty if the file is too large to be sent inline. `settings` omits the layers."""
+    is empty if the file is too large to be sent inline. `settings` omits the layers.
+
+    The archive has an image for each of the `processors`. `settings` and `tree` describe the preferred one. A job has
+    one command and one environment, so it can use another image only if that starts in the same way. `disk_bytes` has
+    the unpacked size of each image that it can use, by processor.
+    """
 
     def __init__(self, path: Path, stamp: str, note: Callable[[str], None]) -> None:
         self.path = path
@@ -281,13 +322,16 @@ class CheckedImage:
         self.content = _read_inline(path) if not stamp or self.status.st_size <= INLINE_BYTES_MAX else b""
         self._stamp = stamp
         self._folder = cache_folder() / "images" / blob_digest(stamp.encode() or self.content).hex()
-        digest, settings, tree = self.recall("tree with dates", _check, note)
+        digest, settings, tree, self.processors, sizes = self.recall(f"images for {machine_name()}", _check, note)
         self.digest = Digest(bytes.fromhex(digest))
         self.settings = SavedImage(*settings)
         self.tree = RootTree.restore(tree)
         unpacked_bytes = max(self.tree.layer_bytes, self.tree.disk_bytes)
         is_too_full = unpacked_bytes > INLINE_UNPACKED_BYTES_MAX or self.tree.entry_count > INLINE_ENTRIES_MAX
         self.is_large = is_too_full or not self.content
+        self.disk_bytes: dict[str, int] = {
+            name: size for name, size in sizes.items() if self.is_large or size <= INLINE_UNPACKED_BYTES_MAX
+        }
         if self.is_large and not stamp:
             raise TooLarge("the image unpacks to too much to be read from a pipe", field=FIELD, fix=SAVE_TO_FILE)
 
@@ -347,7 +391,17 @@ def _read_inline(path: Path) -> bytes:
         raise TooLarge(f"{path}: {error.message}", field=FIELD, limit=error.limit, fix=SAVE_TO_FILE) from None
 
 
-def _check(stream: IO[bytes]) -> tuple[str, SavedImage, dict[str, Any]]:
-    image = read_image(stream)
-    tree = RootTree(image)
-    return stream_digest(stream).hex(), image._replace(layers=()), vars(tree)
+def _check(stream: IO[bytes]) -> tuple[str, SavedImage, dict[str, Any], list[str], dict[str, int]]:
+    """Return the digest, settings, tree, processors and sizes that `CheckedImage` describes."""
+    images = read_images(stream)
+    # Prefer the image that earlier releases took, then the one that runs on this machine, then amd64.
+    here = PROCESSORS.get(machine_name())
+    image, *others = sorted(images.values(), key=lambda one: (one.needs_version_3, one.processor != here))
+    tree = RootTree(image, 3)
+    sizes = {image.processor: tree.disk_bytes}
+    for other in others:
+        is_alike = all(getattr(other, name) == getattr(image, name) for name in START_SETTINGS)
+        with contextlib.suppress(UserError):  # an image that providers would refuse is no alternative
+            if is_alike and (other_tree := RootTree(other, 3)).folder == tree.folder:
+                sizes[other.processor] = other_tree.disk_bytes
+    return stream_digest(stream).hex(), image._replace(layers=()), vars(tree), list(images), sizes

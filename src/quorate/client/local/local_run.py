@@ -245,6 +245,7 @@ def open_local_runner() -> Iterator[Callable[[Draft], RanHere]]:
 def _admit(draft: Draft) -> tuple[JobCore, Guest]:
     core = core_here(draft)
     kind_of(draft.program).admit(core)
+    draft.note_choice()
     return core, guest_of(core, draft.input, tuple(Module(*module) for module in draft.modules.items()), {})
 
 
