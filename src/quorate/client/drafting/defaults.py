@@ -167,7 +167,7 @@ def within_offers(draft: Draft, offers: Sequence[OfferLine], removed: Sequence[s
 def _refuse_large_container(draft: Draft, too_few: str) -> None:
     """Raise CohortTooLarge if the draft is a container that only newer providers can run."""
     if all(is_large_container(variant.program) for variant in draft.variants):
-        raise CohortTooLarge(f"{too_few} can run a container of this size", field="container", fix=NEEDS_LARGE_FILES)
+        raise CohortTooLarge(f"{too_few} can run this container", field="container", fix=NEEDS_LARGE_FILES)
     if any(file.path == IMAGE_PATH for file in draft.local_files):
         raise CohortTooLarge(f"{too_few} can take its image", field="container", fix=NEEDS_NEWER_PROVIDERS)
 

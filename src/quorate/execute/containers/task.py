@@ -30,7 +30,8 @@ NEEDS_NEWER_PROVIDERS = (
 )
 NEEDS_LARGE_FILES = (
     "a container with data sets, more than 64 MiB of files or of output, or more than 4 GiB of memory needs providers "
-    "of release 0.7.0; have such providers start with --containers, or pass --here"
+    "of release 0.7.0 for its processor, and so does an archive with several images, an empty layer or a removed pipe; "
+    "have such providers start with --containers, or pass --here"
 )
 UNPACKED_BYTES_PER_MS = 1_000
 """The slowest unpacking rate that the timeouts allow for."""

@@ -107,7 +107,7 @@ class ContainerKind(ProgramKind):
             return "no provider runs containers", fix
         processor = program.entry.partition(" ")[0]
         if processor in others and self.allows_large(program):
-            return "no provider runs containers with large files", NEEDS_LARGE_FILES
+            return "no provider is new enough for this container", NEEDS_LARGE_FILES
         if processor in others and self.is_revised(program):
             return "no provider can take the image", NEEDS_NEWER_PROVIDERS
         if processor in others:
