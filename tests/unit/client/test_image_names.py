@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 import pytest
 
+from quorate.cli.terminal import confirmation
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.errors import DiskFull, InvalidField, PolicyRefused, UnreadableFile, UserError, WorldError
+from quorate.files.user_notes import RiskyQuestion
 
 DIGEST = "sha256:" + "ab" * 32
 
@@ -82,3 +85,15 @@ def test_a_missing_skopeo_is_reported_with_the_command_that_installs_it() -> Non
 def test_only_a_container_has_an_image_to_share() -> None:
     with pytest.raises(InvalidField, match=r"^share-private-image"):
         builder_of(RunRequest(program="tool.wasm", share_private_image=True))
+
+
+@pytest.mark.parametrize(("typed", "is_accepted"), [(b"\n", False), (b"y\n", True)])
+def test_only_an_explicit_yes_accepts_a_risk(typed: bytes, is_accepted: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    keyboard, terminal = os.openpty()
+    monkeypatch.setattr(confirmation, "_find_terminal", lambda: terminal)
+    try:
+        os.write(keyboard, typed)
+        assert confirmation.asker()(RiskyQuestion("Send it?")) == is_accepted
+    finally:
+        os.close(keyboard)
+        os.close(terminal)
