@@ -42,7 +42,7 @@ from quorate.client import wall_clock
 from quorate.client.checks.draw_verifier import DrawVerifier
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted, best_offered, quote_variants, within_caps, within_offers
-from quorate.client.drafting.offered_limits import raise_to_offers
+from quorate.client.drafting.offered_limits import choose_scratch, raise_to_offers
 from quorate.client.drafting.runtime_choice import in_webassembly
 from quorate.client.drafting.sold_functions import as_sold, depends_on_build, with_one_build
 from quorate.client.hooks.job_hook import ATTEMPTS, OnSubmitted
@@ -338,6 +338,8 @@ class Client(ProductNamespaces):
             best = as_sold(best, offers, quotes[0][1].removed) if best.program.function else best
             draft = within_offers(best, offers, quotes[0][1].removed)
             draft = raise_to_offers(draft, offers, self.genesis.caps.limits)
+        elif not draft.is_here and draft.can_use_disk:
+            draft = choose_scratch(draft, (await self.quote(draft)).offers)
         quote = await self.quote(draft)
         draft.note_choice()
         return Fitted(draft, quote)

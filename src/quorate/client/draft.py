@@ -15,6 +15,7 @@ from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.execute.containers.task import START_VARIABLE
 from quorate.execute.kinds import is_large_container, is_revised, kind_of
 from quorate.execute.runtimes.published import is_preloaded
+from quorate.jobs.large_files import supports_large_results
 from quorate.market.slot_waits import SLOT_WAIT_MS
 from quorate.model import job as model
 from quorate.model.buying import Buy
@@ -26,7 +27,7 @@ from quorate.model.job_parts.job_labels import UNLABELLED, Cause, JobLabels, req
 from quorate.model.job_parts.model_split import SplitTerms
 from quorate.model.job_parts.resources import Resources
 from quorate.model.program import Program
-from quorate.model.runs.large_files import LocalFile
+from quorate.model.runs.large_files import INLINE_TOTAL_BYTES_MAX, LocalFile
 from quorate.model.runs.run_settings import SETTINGS_FILE, RunSettings
 from quorate.model.runs.workspace import RunFile, RunInput
 from quorate.model.serialization.codec import decode, encode
@@ -191,6 +192,8 @@ class Draft:
         slot_wait: Set if you left both the transfer timeout and the wait open. `timeouts.transfer_ms` then includes the
             default wait, which the client fits to the network and, from protocol 14 on, signs as `wait_ms`.
         votes_on_files: Whether the vote covers only the exit code and the files that the input's patterns name.
+        scratch_bytes: The size that the run's files may have on a provider's disk, which `Client.fit` chooses. With 0,
+            they count as memory.
     """
 
     program: Program
@@ -238,6 +241,7 @@ class Draft:
     request: RunRequest | None = field(default=None, repr=False, compare=False)
     slot_wait: SlotWait | None = field(default=None, repr=False)
     votes_on_files: bool = False
+    scratch_bytes: int = field(default=0, repr=False)
 
     def __post_init__(self) -> None:
         self.require_protections()
@@ -278,6 +282,15 @@ class Draft:
         It may if you specified no proof method, and the program gives the same result in every run.
         """
         return "proof" in self.left_open and kind_of(self.program).is_repeatable(self.program)
+
+    @property
+    def can_use_disk(self) -> bool:
+        """Whether the job is of a kind whose files can be on a provider's disk.
+
+        For internal use.
+        """
+        is_large = self.limits.output_bytes > INLINE_TOTAL_BYTES_MAX
+        return is_large and supports_large_results(self.program, self.elements, self.tier)
 
     @property
     def is_here(self) -> bool:
@@ -394,6 +407,7 @@ class Draft:
             not in ("module", "dependencies", "input", "protections", "name", "listed_name", "hold", *self.left_open)
             and name not in ("origin", "on_unsent", "request", "lanes", "vote", "needs_catalogue_build", "slot_wait")
         }
+        del rest["scratch_bytes"]  # it follows the offers, which may have changed by the next submission
         if not self.local_files:  # earlier releases have stored fingerprints without this field
             del rest["local_files"]
         del rest["votes_on_files"]  # they lack this field too, and the input has the patterns

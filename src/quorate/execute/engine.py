@@ -59,6 +59,10 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
     output_bytes: int = 4 * MIB
     log_bytes: int = LOG_BYTES_MAX
     disk_bytes: int = 0
+    scratch_bytes: int = 0
+    """If this is set, a sandbox's files must be on disk, where they may take this much and do not count as memory."""
+    reserve_bytes: int = 0
+    """The free space that a run with `scratch_bytes` must leave on the disk, if that is more than the usual reserve."""
     cpu_cores: int = 1
     allows_large: bool = False
     """Whether the run may use large files and over 4 GiB of memory. OUTPUT_BYTES_MAX still limits standard output."""
@@ -160,8 +164,8 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     """An empty directory that the caller owns and removes. After the run it contains each file that LARGE_RESULTS_FILE
     lists, under its path. Without this directory, a result with large files exceeds the output limit."""
     keeps_files_on_disk: bool = False
-    """Whether the job's files may be stored in `result_folder` during the run, where they do not count as memory. Only
-    the size of the disk limits them there, so this option is for the local user only."""
+    """Whether the job's files may be stored in `result_folder` during the run, where they do not count as memory. It is
+    for the local user only, because they stay in memory if the disk is unsuitable. Votes use `Limits.scratch_bytes`."""
     is_observed: bool = False
     """Whether to record an `Observation` of a native script, which does not affect the result. The caller must then
     check that the local files which the script read have not changed."""

@@ -37,7 +37,8 @@ def main() -> None:
     control = socket.socket(fileno=0)
     signal.signal(signal.SIGCHLD, _reap)
     signal.signal(signal.SIGINT, lambda *_: None)  # Ctrl-C reaches the provider too, which ends its runs
-    syscall_filter.jail_filter(worker_jail.machine_name())  # cache the filter for all supervisors
+    for is_on_disk in (False, True):  # cache the filters for all supervisors
+        syscall_filter.jail_filter(worker_jail.machine_name(), is_on_disk=is_on_disk)
     gc.freeze()
     while descriptors := socket.recv_fds(control, 1, 3)[1]:
         with contextlib.suppress(OSError):  # if the fork fails, the provider sees its socket close

@@ -237,6 +237,7 @@ class ProgramKind:
                 output_bytes=core.limits.output_bytes,
                 log_bytes=core.log_bytes,
                 disk_bytes=core.resources.storage_bytes,
+                scratch_bytes=min(core.scratch_bytes, core.resources.storage_bytes or core.scratch_bytes),
                 cpu_cores=core.resources.cpu_cores,
                 allows_large=self.allows_large(core.program),
                 bills_crashes_by_use=guest.bills_crashes_by_use,

@@ -146,7 +146,7 @@ def low_word(argument: int) -> BpfInstruction:
     return BpfInstruction(LOAD, 0, 0, _ARGS_AT + 8 * argument)
 
 
-def _high_word(argument: int) -> BpfInstruction:
+def high_word(argument: int) -> BpfInstruction:
     return BpfInstruction(LOAD, 0, 0, _ARGS_AT + 8 * argument + 4)
 
 
@@ -161,7 +161,7 @@ def _unless_bit(argument: int, bit: int) -> list[BpfInstruction]:
 
 def _if_equal(argument: int, value: int) -> list[BpfInstruction]:
     return [
-        _high_word(argument),
+        high_word(argument),
         BpfInstruction(JUMP_EQUAL, 0, 3, value >> 32),
         low_word(argument),
         BpfInstruction(JUMP_EQUAL, 0, 1, value & 0xFFFFFFFF),

@@ -11,6 +11,8 @@ from quorate.model.units import KIB, MIB
 from quorate.privacy.tier import Tier
 from quorate.privacy.tiers import tier_of
 
+SCRATCH_PROTOCOL = 14
+"""The first protocol in which a job can have `scratch_bytes`."""
 SEALED_BYTES_PER_MS = 16 * KIB
 """The encryption speed that even a provider with a slow disk is assumed to reach."""
 
@@ -45,9 +47,9 @@ def require_returnable_output(core: JobCore) -> None:
 
 def require_usable_scratch(core: JobCore) -> None:
     """Raise ContradictoryOptions if the job asks for its files to be on disk, but its kind of job cannot have that."""
-    if core.scratch_bytes and not supports_large_results(core.program, core.elements, tier_of(core)):
+    if core.scratch_bytes and not allows_large_results(core):
         raise ContradictoryOptions(
-            "only a job that could return large files can keep its files on disk",
+            "only a job that can return large files can keep its files on disk",
             field="scratch_bytes",
             fix="leave scratch_bytes at 0",
         )

@@ -49,6 +49,7 @@ from quorate.execute.parties.task import RUNS_PLANS
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
 from quorate.execute.runtimes.store import RuntimeStore
+from quorate.execute.sandbox.disk_tree import empty_folder
 from quorate.execute.sandbox.engine import WithSandbox
 from quorate.execute.selftest_cache import pass_note
 from quorate.execute.warm_workers.engine import WithWarmWorkers
@@ -237,10 +238,7 @@ def _provider_resources(config: NodeConfig, node: Node) -> ProviderResources:
         pool = WithCoreLimit(pool, config.slots, cores)
     enclave = _enclave(config, node, settings, runtimes) if config.sim_enclave or config.hardware_enclave else None
     cpu_per_mille = governor.per_mille if governor else WHOLE_CORE
-    containers = Containers(config.folder / CONTAINERS_FOLDER, config.slots, cpu_per_mille)
-    native = OfferedScripts(NativeStore(), config.slots, cpu_per_mille, is_local=is_local(config.home))
-    containers.cores = cores
-    native.cores = cores
+    containers, native = _build_sandboxes(config, cpu_per_mille, cores)
     jails = WithSandbox(WithSandbox(pool, containers) if config.containers else pool, native)
     warm = WithWarmWorkers(jails, settings, ModelWorker, FunctionWorker, cores=cores)
     engine = MemoryGate(warm, config.slots, memory_of_provider(config, on_sale))
@@ -275,10 +273,23 @@ def _provider_resources(config: NodeConfig, node: Node) -> ProviderResources:
         prover=_prover(config, node),
         native=native,
         plugins=PROVIDER_PLUGINS + tuple(partial(make, local) for make in WORKER_PLUGINS),
-        result_root=config.folder / "results",
+        result_root=native.result_root,
+        reserve_bytes=2 * config.free_bytes_min,
         checks=MachineChecks(config, runtimes, native, containers if config.containers else None),
         cores=cores,
     )
+
+
+def _build_sandboxes(config: NodeConfig, cpu_per_mille: int, cores: CoreLimit) -> tuple[Containers, OfferedScripts]:
+    containers = Containers(config.folder / CONTAINERS_FOLDER, config.slots, cpu_per_mille)
+    native = OfferedScripts(NativeStore(), config.slots, cpu_per_mille, is_local=is_local(config.home))
+    result_root = config.folder / "results"
+    empty_folder(result_root)  # the self-tests need the space that killed runs have left occupied
+    native.result_root = result_root
+    containers.result_root = result_root
+    containers.cores = cores
+    native.cores = cores
+    return containers, native
 
 
 def _prover(config: NodeConfig, node: Node) -> ProverProcesses | None:

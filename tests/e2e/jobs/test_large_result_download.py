@@ -28,6 +28,9 @@ import hashlib
 content = b"".join(hashlib.sha256(b"%d" % number).digest() * 32768 for number in range(65))
 open("large.bin", "wb").write(content)
 open("small.txt", "w").write(hashlib.sha256(content).hexdigest())
+with open("/tmp/temporary", "wb") as file:  # in memory, the files would now exceed the limit
+    file.write(content)
+    file.write(content)
 """
 
 
@@ -42,7 +45,7 @@ async def test_http_python_and_the_command_all_get_the_large_file(network: Netwo
         transport = httpx2.ASGITransport(RunsApi(client, "key", Response()))
         headers = {"Authorization": "Bearer key"}
         async with httpx2.AsyncClient(transport=transport, base_url="http://127.0.0.1", headers=headers) as http:
-            fields = {"runtime": "native", "replication": "2", "proof": "quorum"}
+            fields = {"runtime": "native", "replication": "2", "proof": "quorum", "memory-mib": "200"}
             job = (await http.post(RUNS, files=[("program", ("main.py", SCRIPT))], data=fields)).json()["job"]
             result = await client.wait(job)
             large, small = (await http.get(f"{RUNS}/{job}")).json()["files"]

@@ -272,6 +272,31 @@ def test_files_in_the_root_count_towards_the_limits(writable: Machine, target: s
     assert writable.run(f"mkdir /outputs; cat /dev/zero > {target}").status == "memory_limit"
 
 
+def test_files_on_disk_do_not_count_as_memory_and_have_their_own_limit(writable: Machine) -> None:
+    def run(script: str) -> Execution:
+        task = writable.task(script, scratch_bytes=60 * MIB)
+        with tempfile.TemporaryDirectory(dir="/var/tmp") as folder:  # /tmp may lie in memory
+            done = writable.runner.run(writable.containers.run(msgspec.structs.replace(task, result_folder=folder)))
+            assert os.listdir(folder) == []
+        return done
+
+    fill = "busybox dd if=/dev/zero bs=1M count=20"
+    done = run(f"{fill} of=/var/tmp/a && {fill} of=/tmp/a && echo new > notes")
+    assert (done.status, done.files) == ("success", (RunFile("notes", b"new\n"),))
+    hidden = f"mkdir /d; exec 3> /d/a; busybox rm /d/a; {fill} count=70 >&3; while :; do :; done"
+    assert run(hidden).status == "disk_full"
+    assert run(f"mkdir /d; {fill} count=70 of=/d/a; chmod 0 /d").status == "disk_full"
+
+
+def test_a_provider_offers_its_disk_for_containers(machine: Machine, tmp_path: Path) -> None:
+    containers = Containers(tmp_path / "roots", 1)
+    with tempfile.TemporaryDirectory(dir="/var/tmp") as folder:
+        containers.result_root = Path(folder)
+        machine.runner.run(containers.start())
+        machine.runner.run(containers.close())
+    assert set(containers.capabilities) - set(machine.containers.capabilities) == {"disk:container"}
+
+
 def list_stray_files(machine: Machine, script: str, profile: str = "command") -> str:
     task = msgspec.structs.replace(machine.task(script), profile=profile)
     done = machine.runner.run(machine.containers.run(task))

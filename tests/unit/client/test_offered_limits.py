@@ -19,6 +19,7 @@ from quorate.execute.native.editions import NEWEST_EDITION
 from quorate.execute.native.program import NO_PACKAGES, NO_WHEELS, native_program
 from quorate.jobs.large_files import estimate_sealing_ms
 from quorate.model.job import JobLimits
+from quorate.model.job_parts.resources import build_resources
 from quorate.model.network import LIMITS_MAX, NEW_NETWORK_LIMITS
 from quorate.model.responses.views import OfferLine
 from quorate.model.units import HOUR_MS, MIB
@@ -95,3 +96,32 @@ def test_advice_for_large_results_names_the_release_that_the_providers_need(kind
     first, second = native_program(NO_WHEELS)[0], native_program(NO_PACKAGES, edition=NEWEST_EDITION)[0]
     cause, _ = kind_of(second).how_to_offer(second, first.capabilities)
     assert "need a newer Quorate than 0.3.0 for large files" in cause
+
+
+def fit_disks(draft: Draft, storage_gib: tuple[int, ...]) -> Draft:
+    """Each provider offers 8 GiB of memory. One without storage does not keep files on disk."""
+    offers = [
+        OfferLine("", str(place), "", "", 100, 5, 0, 0, True, 0, 0, 10, 8 * GIB, 10**15, (), (gib or 9) * GIB, gib > 0)
+        for place, gib in enumerate(storage_gib)
+    ]
+    return raise_to_offers(draft, offers, NEW_NETWORK_LIMITS)
+
+
+@pytest.mark.parametrize(
+    ("storage_gib", "scratch_gib"),
+    [((16, 32, 32, 32), 16), ((4,) * 4, 8), ((2,) * 4, 0), ((0, 32, 32, 32), 0), ((0, 32, 32, 32, 32, 32), 32)],
+)
+def test_files_go_to_disk_if_enough_providers_have_one(storage_gib: tuple[int, ...], scratch_gib: int) -> None:
+    fitted = fit_disks(script(), storage_gib)
+    assert fitted.scratch_bytes == scratch_gib * GIB
+    assert fitted.fingerprint == script().fingerprint
+
+
+@pytest.mark.parametrize(("asked_gib", "scratch_gib"), [(8, 0), (20, 20)])
+def test_requested_storage_limits_the_files_on_disk_unless_it_fits_into_memory(
+    asked_gib: int, scratch_gib: int
+) -> None:
+    draft = script(resources=build_resources({"storage_bytes": asked_gib * GIB}))
+    fitted = fit_disks(draft, (32,) * 4)
+    assert fitted.scratch_bytes == scratch_gib * GIB
+    assert GIB < fitted.limits.output_bytes < asked_gib * GIB // 2

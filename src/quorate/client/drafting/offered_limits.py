@@ -1,5 +1,5 @@
 """Raises the default memory and output limits of a native script or a container to what the machines offer, if its
-program allows large limits. Neither has a price, so this changes no payment and no escrow."""
+program allows large limits. It also puts the files on their disks. None of this changes a price or an escrow."""
 
 from __future__ import annotations
 
@@ -14,7 +14,12 @@ from quorate.execute.kinds import kind_of
 from quorate.jobs.large_files import supports_large_results
 from quorate.model.job import JobLimits
 from quorate.model.responses.views import OfferLine
+from quorate.model.runs.large_files import INLINE_TOTAL_BYTES_MAX
+from quorate.model.units import MIB
 from quorate.verify.methods import method_of
+
+AMPLE_STORAGE_BYTES = 4096 * MIB
+"""Providers with this much storage keep files on disk even if they offer more memory, which their runs share."""
 
 
 def raise_to_offers(draft: Draft, offers: Sequence[OfferLine], caps: JobLimits) -> Draft:
@@ -30,7 +35,30 @@ def raise_to_offers(draft: Draft, offers: Sequence[OfferLine], caps: JobLimits) 
         (offer for offer in offers if offer.memory_bytes_max >= memory_bytes), key=lambda offer: offer.storage_bytes
     )
     storage_bytes = _offered_by(count, {offer.operator: offer.storage_bytes for offer in large_enough})
-    return raise_limits(draft, caps, memory_bytes, storage_bytes)
+    draft = raise_limits(draft, caps, memory_bytes, storage_bytes)
+    return choose_scratch(draft, offers)
+
+
+def choose_scratch(draft: Draft, offers: Sequence[OfferLine]) -> Draft:
+    """Put the job's files on disk if enough operators offer that, as `raise_to_offers` counts them."""
+    operators = len({offer.operator for offer in offers})
+    count = min(operators, enough_operators(method_of(draft.proof).places + 1, operators))
+    able = [one for one in offers if one.keeps_files_on_disk and one.memory_bytes_max >= draft.limits.memory_bytes]
+    amounts = {offer.operator: offer.storage_bytes for offer in sorted(able, key=lambda offer: offer.storage_bytes)}
+    return with_scratch(draft, _offered_by(count, amounts) if 0 < count <= len(amounts) else 0)
+
+
+def with_scratch(draft: Draft, offered_bytes: int) -> Draft:
+    """Put the job's files on disk, where providers offer `offered_bytes`, unless they are better off in memory."""
+    memory_bytes = draft.limits.memory_bytes
+    if asked_bytes := draft.resources.storage_bytes:
+        # A limit that fits into memory stays there, where it is exact.
+        scratch_bytes = asked_bytes if asked_bytes > memory_bytes else 0
+    elif offered_bytes >= min(memory_bytes, AMPLE_STORAGE_BYTES):
+        scratch_bytes = max(offered_bytes, memory_bytes)  # never less than the files could take in memory
+    else:
+        scratch_bytes = 0
+    return dataclasses.replace(draft, scratch_bytes=scratch_bytes if offered_bytes and draft.can_use_disk else 0)
 
 
 def raise_limits(draft: Draft, caps: JobLimits, memory_bytes: int, storage_bytes: int) -> Draft:
@@ -38,11 +66,19 @@ def raise_limits(draft: Draft, caps: JobLimits, memory_bytes: int, storage_bytes
     if not kind_of(draft.program).allows_large(draft.program):
         return draft
     offered = {"memory_bytes": min(memory_bytes, caps.memory_bytes)}
-    # A job that requests an amount of storage must fit its whole output limit into that amount.
-    if supports_large_results(draft.program, draft.elements, draft.tier) and not draft.resources.storage_bytes:
-        offered["output_bytes"] = min(storage_bytes, caps.output_bytes)
+    if supports_large_results(draft.program, draft.elements, draft.tier):
+        offered["output_bytes"] = min(_limit_output(draft, storage_bytes), caps.output_bytes)
     raised = {name: max(offered[name], getattr(draft.limits, name)) for name in offered.keys() & draft.left_open}
     return dataclasses.replace(draft, limits=msgspec.structs.replace(draft.limits, **raised))
+
+
+def _limit_output(draft: Draft, offered_bytes: int) -> int:
+    """Return the largest default output limit. Program, input and output must fit into any requested storage, so the
+    output gets half of what the others leave."""
+    if not draft.resources.storage_bytes:
+        return offered_bytes
+    left_bytes = draft.resources.storage_bytes - draft.program.size_bytes - len(draft.input)
+    return min(offered_bytes, left_bytes // 2) if left_bytes // 2 > INLINE_TOTAL_BYTES_MAX else 0
 
 
 def _offered_by(count: int, amounts: Mapping[str, int]) -> int:

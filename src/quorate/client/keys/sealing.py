@@ -128,6 +128,7 @@ def _core(
         nonce=nonce,
         sealed_modules=sealed_modules,
         votes_on_files=draft.votes_on_files,
+        scratch_bytes=draft.scratch_bytes if draft.can_use_disk else 0,
     )
 
 

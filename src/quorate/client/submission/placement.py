@@ -10,7 +10,7 @@ import msgspec
 from quorate.api import endpoints
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import within_caps
-from quorate.client.drafting.offered_limits import raise_limits
+from quorate.client.drafting.offered_limits import raise_limits, with_scratch
 from quorate.client.keys.sealing import Parties, quoted_core
 from quorate.client.submission.large_jobs import assume_data_set
 from quorate.client.transport.api_client import ApiClient
@@ -82,7 +82,10 @@ class Placer:
             draft = raise_limits(draft, caps, machine.offer.memory_bytes_max, machine.offer.storage_bytes)
             memory_bytes = min(caps.memory_bytes, everyday_memory_bytes(machine.offer))
             caps = msgspec.structs.replace(caps, memory_bytes=memory_bytes, fuel=min(caps.fuel, machine.offer.fuel_max))
-        return within_caps(draft, caps)
+        draft = within_caps(draft, caps)
+        if machine.offer and draft.program.disk_capability in machine.offer.capabilities:
+            return with_scratch(draft, machine.offer.storage_bytes)
+        return replace(draft, scratch_bytes=0)
 
     def core(self, draft: Draft) -> JobCore:
         return quoted_core(assume_data_set(draft), self._parties, Millis(0))

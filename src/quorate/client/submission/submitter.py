@@ -56,6 +56,7 @@ from quorate.errors import (
 )
 from quorate.execute.containers.task import IMAGE_PATH
 from quorate.execute.kinds import is_revised
+from quorate.jobs.large_files import SCRATCH_PROTOCOL
 from quorate.market.slot_waits import extend_transfer_ms, require_wait_protocol
 from quorate.model.demands import WAIT_PROTOCOL
 from quorate.model.enclave import EvidenceOrder
@@ -358,6 +359,8 @@ class Submitter:
         return replace(draft, budget_micro=MicroCredits(min(draft.budget_micro, -(-quotas.spend_day_micro // 4))))
 
     def _prepared(self, draft: Draft) -> Draft:
+        if draft.scratch_bytes and self._protocol < SCRATCH_PROTOCOL:
+            draft = replace(draft, scratch_bytes=0)
         hook = self._hook_for(draft.tier)
         return self._fit_slot_wait(hook.prepare(draft) if hook else add_sealing_time(draft))
 
@@ -414,7 +417,8 @@ class Submitter:
         has_named_wait = any(draft.timeouts.wait_ms for draft in drafts)
         waits = has_named_wait or any(draft.waits_by_default for draft in drafts)
         vote_protocol = NAMED_VOTE_PROTOCOL if any(draft.votes_on_files for draft in drafts) else 0
-        if self._protocol < max(needed, vote_protocol, WAIT_PROTOCOL if waits else 0):
+        disk_protocol = SCRATCH_PROTOCOL if any(draft.scratch_bytes for draft in drafts) else 0
+        if self._protocol < max(needed, vote_protocol, disk_protocol, WAIT_PROTOCOL if waits else 0):
             self._protocol = (await self._api.ask(overview.node_state, None)).protocol
         protocol = self._protocol
         if protocol < vote_protocol:

@@ -263,6 +263,7 @@ def _draft_unchanged(original: OriginalJob) -> Draft:
         labels=core.labels,
         data=core.data,
         votes_on_files=core.votes_on_files,
+        scratch_bytes=core.scratch_bytes,
     )
 
 

@@ -8,6 +8,7 @@ import contextlib
 import os
 import tempfile
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -33,6 +34,7 @@ from quorate.execute.limits.cpu_share import WHOLE_CORE
 from quorate.execute.native.command import choose_disk_folder
 from quorate.execute.native.data_sets import OpenedData
 from quorate.execute.native.engine import lend_folder
+from quorate.execute.sandbox import disk_trial
 from quorate.execute.sandbox.backend import find_backend
 from quorate.execute.sandbox.command import NO_HANDLES, JailCommand
 from quorate.execute.sandbox.engine import SandboxEngine, log
@@ -43,7 +45,7 @@ from quorate.execute.worker_jail import machine_name
 from quorate.files.free_space import measure_free_bytes
 from quorate.files.shared_folders import is_shared
 from quorate.files.user_cache import cache_folder, forbids_execution
-from quorate.model.program import CONTAINER, PINNED_CONTAINER, REPEATABLE
+from quorate.model.program import CONTAINER, CONTAINER_DISK, PINNED_CONTAINER, REPEATABLE
 from quorate.model.runs.trap import RunStatus
 from quorate.model.runs.workspace import NO_WORKSPACE
 from quorate.model.units import MIB
@@ -114,7 +116,13 @@ class Containers(SandboxEngine):
                 capabilities.append(capability)
             else:
                 log.warning("%s is not offered: its self-test failed", capability)
+            if task.version >= 3 and not task.is_pinned and capability in capabilities:
+                run = partial(self._run_disk_trial, task)
+                capabilities += await disk_trial.try_disk(CONTAINER_DISK, self.result_root, run)
         return tuple(capabilities)
+
+    async def _run_disk_trial(self, task: ContainerTask, folder: str) -> Execution:
+        return await self.run(msgspec.structs.replace(task, limits=disk_trial.LIMITS, result_folder=folder))
 
     async def _run(self, task: Task) -> Execution:
         assert isinstance(task, ContainerTask)

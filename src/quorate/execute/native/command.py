@@ -85,8 +85,11 @@ def _with_carried_starter(command: JailCommand, task: Task) -> JailCommand:
 
 
 def choose_disk_folder(task: Task, started_ms: int) -> str:
-    """Return the directory for the job's files, or "" to keep them in memory. Only memory can enforce `disk_bytes`."""
-    is_wanted = task.keeps_files_on_disk and task.limits.output_bytes > OUTPUT_BYTES_MAX and not task.limits.disk_bytes
+    """Return the directory for the job's files, or "" to keep them in memory."""
+    limits = task.limits
+    fits_in_memory = 0 < limits.disk_bytes <= limits.memory_bytes  # there, the limit is exact
+    is_preferred = task.keeps_files_on_disk and limits.output_bytes > OUTPUT_BYTES_MAX and not fits_in_memory
+    is_wanted = is_preferred or limits.scratch_bytes > 0
     return task.result_folder if is_wanted and started_ms < DISK_CLOCK_MS_MAX else ""
 
 

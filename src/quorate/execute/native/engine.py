@@ -18,7 +18,7 @@ from typing import TypeVar
 
 import msgspec
 
-from quorate.errors import QuorateError, UserError, WorldError
+from quorate.errors import QuorateError, QuotaReached, UserError, WorldError
 from quorate.execute.determinism.pinning import pinned
 from quorate.execute.engine import Batch, Execution, Glimpse, RunEnd, Task
 from quorate.execute.limits.allowance import Allowance, charged
@@ -31,13 +31,14 @@ from quorate.execute.native.editions import EDITIONS, Edition, require_edition
 from quorate.execute.native.install import repair_runtime
 from quorate.execute.native.local_files import is_readable_in_place
 from quorate.execute.native.package_builds import PackageBuilder
+from quorate.execute.native.program import NO_PACKAGES
 from quorate.execute.native.selftest import self_test
 from quorate.execute.native.step_chain import StepChain, has_separate_steps
 from quorate.execute.native.store import NativeStore, mount_entry
 from quorate.execute.native.wheel_trees import LIMITS, TREE
 from quorate.execute.packages.cache import for_each
 from quorate.execute.packages.file_store import PackageSource
-from quorate.execute.sandbox import disk_tree
+from quorate.execute.sandbox import disk_tree, disk_trial
 from quorate.execute.sandbox.command import NO_HANDLES, JailCommand, JailHandles, JailMount
 from quorate.execute.sandbox.engine import SandboxEngine
 from quorate.execute.sandbox.install import diagnose_uninstalled_backend
@@ -46,7 +47,7 @@ from quorate.execute.worker_jail import NOBODY
 from quorate.model.locks.environment_lock import EnvironmentLock
 from quorate.model.locks.source_lock import SourceLock
 from quorate.model.locks.wheel_lock import WheelLock
-from quorate.model.program import NATIVE
+from quorate.model.program import NATIVE, NATIVE_DISK
 from quorate.model.runs.large_files import LargeFile
 from quorate.model.runs.trap import FAILURES, RunStatus
 from quorate.model.units import DIGEST_BYTES, MIB
@@ -321,6 +322,7 @@ class OfferedScripts(NativeScripts):
         elif not self.capabilities or self._has_jail_failed:
             self._has_jail_failed = False
             problem = str(host_requirements.lack() or await self._repair_and_test())
+            on_disk = () if problem else await disk_trial.try_disk(NATIVE_DISK, self.result_root, self._run_disk_trial)
             self.supervisors.close()
             if problem and problem != self.lack:
                 log.error("the native runtime is not offered: %s", problem)
@@ -331,7 +333,20 @@ class OfferedScripts(NativeScripts):
                 return RETRY_S
             makers = sorted({"", host_requirements.maker()})
             self.capabilities = tuple(f"{NATIVE}:{edition.entry(maker)}" for edition in EDITIONS for maker in makers)
+            self.capabilities += on_disk
         return POLL_S
+
+    async def _run_disk_trial(self, folder: str) -> Execution:
+        async with self.store.environment(NO_PACKAGES, self.supervisors) as mounts:
+            command = JailCommand(
+                argv=(PYTHON, "-ISc", "open('written', 'x')"),
+                limits=disk_trial.LIMITS,
+                mounts=mounts,
+                links=LINKS,
+                disk_folder=folder,
+            )
+            async with lend_folder(folder, command) as handles:
+                return await self.supervisors.run(self.store.folder, command, handles=handles)
 
 
 @contextlib.asynccontextmanager
@@ -339,7 +354,12 @@ async def lend_folder(path: str, command: JailCommand, *, is_traced: bool = Fals
     """Lend the caller's directory for large results to a jail supervisor, which may run as another user.
 
     Yield the directory's handles. Afterwards it contains only results, and they belong to this process's user.
+    Raise QuotaReached if the run needs the disk and that is nearly full, so that another provider takes the job.
     """
+    if command.needs_disk and not disk_tree.has_reserve(
+        Path(path), disk_tree.AMPLE_BYTES + command.limits.reserve_bytes
+    ):
+        raise QuotaReached("disk full: no room for the files of the run; fix: try again later")
     is_root = os.geteuid() == 0 and not is_traced  # under the tracer, the supervisor stays root
     with contextlib.ExitStack() as opened:
         folder = os.open(path, os.O_RDONLY | os.O_DIRECTORY)

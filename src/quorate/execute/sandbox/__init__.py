@@ -8,6 +8,7 @@ Modules for a provider or a client:
 - backend, install: find the back end, and install it if the system has none
 - host_requirements, selftest: check whether this machine can build a jail
 - cgroups: the control group of a run
+- disk_watch, disk_trial: the limit on files that are on disk, and the self-test for them
 - disk_tree, local_mounts: large results and large inputs
 
 Modules for a supervisor, which is the only process that accesses a running jail:

@@ -49,7 +49,7 @@ def start(program: str, command: JailCommand, status: int, stdin: int | None = N
     `program` is the path of bubblewrap, absolute or relative to the run's base directory. Bubblewrap writes `exit-code`
     to the file descriptor `status` if the command ran. The descriptor `stdin`, if given, replaces the command's input.
     """
-    calls = create_sealed_memfd(jail_filter(worker_jail.machine_name()))
+    calls = create_sealed_memfd(jail_filter(worker_jail.machine_name(), is_on_disk=command.needs_disk))
     launcher = LAUNCHER if worker_jail.machine_name() == "x86_64" else {}
     files = {
         path: create_sealed_memfd(content) for path, content in (command.system_files | COVERED | launcher).items()

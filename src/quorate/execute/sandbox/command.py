@@ -94,5 +94,10 @@ class JailCommand(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the execution reports which files the command read. This needs the shim."""
 
     @property
+    def needs_disk(self) -> bool:
+        """Whether the files must be on disk. In memory, the run could end otherwise than at the other providers."""
+        return bool(self.disk_folder and self.limits.scratch_bytes)
+
+    @property
     def processes_max(self) -> int:
         return PROCESSES_MAX + PROCESSES_PER_FURTHER_CORE * max(0, self.limits.cpu_cores - 1)

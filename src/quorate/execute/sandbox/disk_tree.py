@@ -1,6 +1,6 @@
 """Stores a jail's writable tree in its result directory on disk, so that its files do not count as memory.
 
-Only the local user's own runs use this, because only the size of the disk limits the tree.
+A job asks for this with `scratch_bytes`, which `disk_watch` enforces. The local user's own runs use it where they can.
 """
 
 from __future__ import annotations
@@ -17,6 +17,9 @@ NAME = "tmp"
 """The tree's name in the result directory. No result file can have this name."""
 SPARE_BYTES = 128 * MIB
 """A run is stopped when less space is free, because a script might ignore a failed write on a full disk."""
+RESERVE_BYTES = 512 * MIB
+"""The same for a run with `scratch_bytes`. It is more than all runs of a provider can write between two polls."""
+RESERVE_INODES = 2**14
 AMPLE_BYTES = 1024 * MIB
 """With less free space at the start, the tree stays in memory. On disk, its temporary files could use up the space
 above SPARE_BYTES, and so stop a run whose results would fit."""
@@ -70,6 +73,13 @@ def has_free_space(folder: Path, size_bytes: int = SPARE_BYTES) -> bool:
     """Return whether the directory's file system has `size_bytes` and an inode free."""
     status = os.statvfs(folder)
     return status.f_bavail * status.f_frsize >= size_bytes and (status.f_favail > 0 or not status.f_files)
+
+
+def has_reserve(folder: Path, size_bytes: int) -> bool:
+    """Return whether `size_bytes` are free, and enough inodes that no write can fail before the next poll."""
+    status = os.statvfs(folder)
+    has_inodes = status.f_favail >= RESERVE_INODES or not status.f_files
+    return has_inodes and status.f_bavail * status.f_frsize >= size_bytes
 
 
 def measure_tree(tree: Path) -> int:
@@ -128,6 +138,18 @@ def remove_tree(folder: int, name: str = NAME) -> None:
                 os.rmdir(entered.pop(), dir_fd=current)
     finally:
         os.close(current)
+
+
+def empty_folder(path: Path) -> None:
+    """Remove what killed runs have left in the directory, if it exists."""
+    with contextlib.suppress(OSError):
+        folder = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+        try:
+            for name in _remove_files(folder):
+                with contextlib.suppress(OSError):  # such as a volume's lost+found, which belongs to root
+                    remove_tree(folder, name)
+        finally:
+            os.close(folder)
 
 
 def _enter(current: int, name: str) -> int:

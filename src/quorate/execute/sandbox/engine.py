@@ -39,6 +39,8 @@ class SandboxEngine(ABC):
         """The latest progress of each command that has started, by task id."""
         self.cores = NO_CORE_LIMIT
         """The limit on cores that all engines of a provider share. A run takes its slot first, then its cores."""
+        self.result_root: Path | None = None
+        """The directory in which a provider keeps the files of runs, and in which the self-test tries that."""
         self._runs: dict[bytes, asyncio.Task[Execution]] = {}
         self._slots = asyncio.Semaphore(slots)
 

@@ -19,13 +19,14 @@ import msgspec
 
 from quorate.errors import UnsupportedMachine
 from quorate.execute import linux_calls
-from quorate.execute.engine import OUTPUT_BYTES_MAX, Execution, Glimpse, Limits, Tail
+from quorate.execute.engine import OUTPUT_BYTES_MAX, Execution, Glimpse, Tail
 from quorate.execute.frames import READ_BYTES
 from quorate.execute.limits.cpu_share import CpuAccount
 from quorate.execute.sandbox import bubblewrap, disk_tree, result_files, scratch, tracer
 from quorate.execute.sandbox.backend import MACHINE, VARIABLE
 from quorate.execute.sandbox.bubblewrap_program import PINNED_PROGRAM
 from quorate.execute.sandbox.command import JailCommand, JailHandles
+from quorate.execute.sandbox.disk_watch import DiskWatch
 from quorate.execute.sandbox.messages import JailProgress, RunCommand
 from quorate.execute.sandbox.observer import Observer
 from quorate.execute.sandbox.result_scan import build_disk_full_error
@@ -126,16 +127,16 @@ def run(order: RunCommand, report: Callable[[JailProgress], None], descriptors: 
     except OSError as error:
         if error.errno != errno.ENOSPC:
             raise
-        if scratch.is_on_disk():
-            raise build_disk_full_error() from None
-        return Execution(status=_choose_full_status(limits))
+        return _end_without_space(order.command)
+    if order.command.needs_disk and not scratch.is_on_disk():
+        return Execution(status=RunStatus.DISK_FULL)
     observer = Observer(order.command) if order.command.is_observed else None
     jail = _Jail(order)
     jail.watch(report, observer)
     jail.end()
     observation = observer.finish() if observer else None
     usage = jail.usage
-    disk_bytes = usage.disk_bytes + (disk_tree.measure_tree(scratch.TREE) if _has_uncounted_tree(order.command) else 0)
+    disk_bytes = usage.disk_bytes + jail.measure_disk()
     return msgspec.structs.replace(
         jail.outcome(),
         cpu_ms=usage.cpu_ms,
@@ -152,15 +153,25 @@ def _has_uncounted_tree(command: JailCommand) -> bool:
     return scratch.is_on_disk()
 
 
-def _choose_full_status(limits: Limits) -> RunStatus:
-    """Return the status of a run that filled its in-memory directories: that of the lower limit, disk or memory."""
-    return RunStatus.DISK_LIMIT if 0 < limits.disk_bytes < limits.memory_bytes else RunStatus.MEMORY_LIMIT
+def _end_without_space(command: JailCommand) -> Execution:
+    """Return the end of a run whose files did not fit. Raises WorldError if the local user's own disk is full."""
+    limits = command.limits
+    if command.needs_disk:
+        return Execution(status=RunStatus.DISK_FULL)
+    if scratch.is_on_disk():
+        raise build_disk_full_error()
+    is_disk_lower = 0 < limits.disk_bytes < limits.memory_bytes
+    return Execution(status=RunStatus.DISK_LIMIT if is_disk_lower else RunStatus.MEMORY_LIMIT)
 
 
-def _require_free_space() -> None:
-    """Raise WorldError if the jail writes to a disk that is nearly full."""
-    if scratch.is_on_disk() and not disk_tree.has_free_space(scratch.TREE):
-        raise build_disk_full_error(disk_tree.SPARE_BYTES)
+def _start_disk_watch(command: JailCommand) -> DiskWatch | None:
+    """Return a watch on the jail's files, if they are on disk and the job limits their size."""
+    limits = command.limits
+    if command.needs_disk:
+        return DiskWatch(scratch.TREE, limits.scratch_bytes, max(limits.reserve_bytes, disk_tree.RESERVE_BYTES))
+    if limits.disk_bytes and _has_uncounted_tree(command):
+        return DiskWatch(scratch.TREE, limits.disk_bytes, 0)
+    return None
 
 
 def _build_killed_execution(remark: bytes) -> Execution:
@@ -199,6 +210,7 @@ class _Jail:
         self.usage = JailUsage(self._limits.memory_bytes)
         if scratch.is_traced:
             self.usage = TracedUsage(self._limits.memory_bytes, counts_tree=not _has_uncounted_tree(order.command))
+        self._disk = _start_disk_watch(order.command)
         self._share = JailShare(self._limits.cpu_cores * order.cpu_per_mille)
         status, write_end = os.pipe()
         try:
@@ -234,6 +246,7 @@ class _Jail:
         while (
             self._process.poll() is None
             and self._find_exceeded_limit() is None
+            and self._find_disk_limit() is None
             and not self._has_too_many_threads(self._count_seen_threads())
             and not self._has_too_many_files()
         ):
@@ -246,7 +259,9 @@ class _Jail:
                 self.usage.poll()
                 if observer:
                     observer.poll()
-                _require_free_space()
+                if self._disk:
+                    self._disk.poll()
+                self._require_free_space()
                 self._share.poll(self.usage.cpu_ms)
                 poll_at = time.monotonic() + POLL_S
             if time.monotonic() >= report_at:
@@ -267,6 +282,19 @@ class _Jail:
         while ready := select.select(list(self._streams), [], [], 0)[0]:
             self._read(ready[0])
         self.usage.poll()
+        if self._disk:
+            self._disk.finish()
+
+    def measure_disk(self) -> int:
+        """Return the size of the files that do not count as memory, after the jail has ended."""
+        if self._disk:
+            return self._disk.peak_bytes
+        return disk_tree.measure_tree(scratch.TREE) if _has_uncounted_tree(self._command) else 0
+
+    def _require_free_space(self) -> None:
+        """Raise WorldError if a run of the local user writes to a disk that is nearly full."""
+        if not self._command.needs_disk and scratch.is_on_disk() and not disk_tree.has_free_space(scratch.TREE):
+            raise build_disk_full_error(disk_tree.SPARE_BYTES)
 
     def _end_traced(self) -> None:
         while self._process.poll() is None:
@@ -279,7 +307,9 @@ class _Jail:
         A run that exceeded a limit returns no output. Each provider stops it at a different moment, and they must still
         agree.
         """
-        _require_free_space()
+        self._require_free_space()
+        if limit := self._find_disk_limit():  # first, because a failed write can cause any other ending
+            return Execution(status=limit)
         if refused := self._detect_exhausted_resource():
             return refused
         if limit := self._find_exceeded_limit():
@@ -329,9 +359,9 @@ class _Jail:
             return _build_killed_execution(TOO_MANY_FILES % scratch.ENTRIES_MAX)
         if not NO_SPACE.search(self._log.kept):
             return None
-        if scratch.is_on_disk():
-            raise build_disk_full_error()
-        return Execution(status=_choose_full_status(self._limits))
+        if self._command.needs_disk and self.usage.memory_bytes > self._limits.memory_bytes:
+            return None  # it has filled /dev/shm
+        return _end_without_space(self._command)
 
     def _count_wanted_threads(self) -> int:
         if scratch.is_traced or not NO_PROCESS.search(self._log.kept):
@@ -375,6 +405,11 @@ class _Jail:
         if self._bubblewrap == PINNED_PROGRAM:
             fix = f"allow user namespaces, and run {REPAIR}"
         raise UnsupportedMachine(f"bubblewrap failed: {cause.strip()}", fix=fix)
+
+    def _find_disk_limit(self) -> RunStatus | None:
+        if not (self._disk and self._disk.is_exceeded):
+            return None
+        return RunStatus.DISK_FULL if self._command.needs_disk else RunStatus.DISK_LIMIT
 
     def _find_exceeded_limit(self) -> RunStatus | None:
         if self.usage.memory_bytes > self._limits.memory_bytes:

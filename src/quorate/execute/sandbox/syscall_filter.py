@@ -11,7 +11,7 @@ from __future__ import annotations
 from functools import cache
 
 from quorate.execute import seccomp
-from quorate.execute.seccomp import ALLOW, EPERM, JUMP_ANY_BIT, JUMP_EQUAL, RETURN, BpfInstruction, low_word
+from quorate.execute.seccomp import ALLOW, EPERM, JUMP_ANY_BIT, JUMP_EQUAL, RETURN, BpfInstruction, high_word, low_word
 
 COLUMNS = ("x86_64", "aarch64")  # the order of the call numbers in ALLOWED
 ALLOWED: dict[str, tuple[int, int | None]] = {
@@ -66,7 +66,10 @@ ALLOWED: dict[str, tuple[int, int | None]] = {
 """`clone3` is left out, because a filter cannot read its flags."""
 
 _AND = 0x54  # the BPF opcode for a bitwise AND with a constant
-_DO_NOTHING, _ENOTTY, _ENOSYS = (0x00050000 | number for number in (0, 25, 38))
+_DO_NOTHING, _ENOTTY, _ENOSYS, _EOPNOTSUPP = (0x00050000 | number for number in (0, 25, 38, 95))
+_PUNCH_HOLE = 0x2  # the mode of fallocate(2) that frees blocks
+_ALLOCATION_BYTES = 2**21
+_ALL_BITS = 2**32 - 1
 _IOCTL_TYPE = 0xFF00  # the mask for the type of an ioctl request
 _TERMINAL = 0x5400  # the type of terminal ioctls
 _NEW_NAMESPACES = 0x7E020000
@@ -83,8 +86,11 @@ def allowed_calls(machine: str) -> dict[str, int]:
 
 
 @cache
-def jail_filter(machine: str) -> bytes:
-    """Return the seccomp BPF program of a jail for this architecture. Calls that are not listed fail with ENOSYS."""
+def jail_filter(machine: str, *, is_on_disk: bool = False) -> bytes:
+    """Return the seccomp BPF program of a jail for this architecture. Calls that are not listed fail with ENOSYS.
+
+    `is_on_disk` is for a jail whose files are on a provider's disk.
+    """
     local_only = [low_word(0), *_build_branch(JUMP_EQUAL, _AF_UNIX, ALLOW, EPERM)]
     checks = {
         "clone": [low_word(0), *_build_branch(JUMP_ANY_BIT, _NEW_NAMESPACES, EPERM, ALLOW)],
@@ -105,11 +111,30 @@ def jail_filter(machine: str) -> bytes:
         "socket": local_only,
         "socketpair": local_only,
     }
+    if is_on_disk:
+        checks["fallocate"] = _limit_allocations()
     steps = seccomp.number_loaded(seccomp.MACHINES[machine])
     for name, number in allowed_calls(machine).items():
         handling = checks.get(name, [_build_return(ALLOW)])
         steps += [BpfInstruction(JUMP_EQUAL, 0, len(handling), number), *handling]
     return seccomp.packed([*steps, _build_return(_ENOSYS)])
+
+
+def _limit_allocations() -> list[BpfInstruction]:
+    """Return the check of fallocate(2), of which one large call could take all free space between two polls.
+
+    It may free blocks, and allocate less than 2 MiB at the start of a file, as the determinism shim does. Other calls
+    fail as on a file system without this feature, and glibc then writes the blocks instead.
+    """
+    steps = [low_word(1), BpfInstruction(JUMP_ANY_BIT, 0, 1, _PUNCH_HOLE), _build_return(ALLOW)]
+    for word, forbidden_bits in (
+        (low_word(2), _ALL_BITS),
+        (high_word(2), _ALL_BITS),
+        (low_word(3), _ALL_BITS - (_ALLOCATION_BYTES - 1)),
+        (high_word(3), _ALL_BITS),
+    ):
+        steps += [word, BpfInstruction(JUMP_ANY_BIT, 0, 1, forbidden_bits), _build_return(_EOPNOTSUPP)]
+    return [*steps, _build_return(ALLOW)]
 
 
 def _build_branch(jump: int, value: int, if_so: int, otherwise: int) -> list[BpfInstruction]:

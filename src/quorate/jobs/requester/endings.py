@@ -59,7 +59,7 @@ from quorate.model.runs.trap import LATE, RunStatus
 from quorate.model.serialization.codec import decode
 from quorate.model.settlement import CallSettled, Settlement
 from quorate.model.transaction import Cancel, CloseForced, Settle
-from quorate.model.units import Millis, NodeId
+from quorate.model.units import MIB, Millis, NodeId
 from quorate.model.verdict import Verdict
 from quorate.verify.methods import method_of
 from quorate.verify.verdicts import build_verdict, count_openings, vote_of
@@ -251,9 +251,19 @@ def reject(state: JobState, now: Millis) -> JobStep:
         return _conclude(note(state, now, why), now)
     if vouchers.may_move(state):
         return vouchers.move_to_another_provider(state, now)
+    statuses = {slot.opening.body.vote.status for slot in _list_all_slots(state) if slot.opening}
+    if state.value.core.scratch_bytes and RunStatus.DISK_FULL in statuses:
+        return _end_as_rejected(state, _describe_full_disk(state), now)
     reason = NO_PROOF if method_of(state.terms.proof).is_proved else NO_QUORUM
     return _end_as_rejected(
         state, NO_PANEL if state.value.core.effective_call else _add_commonest_refusal(state, reason), now
+    )
+
+
+def _describe_full_disk(state: JobState) -> str:
+    return (
+        f"the program's files outgrew their limit of {state.value.core.scratch_bytes // MIB:,} MiB, or the providers' "
+        "free disk space; fix: write less, or pass a higher --storage-mib, which selects providers with larger disks"
     )
 
 
@@ -367,6 +377,8 @@ def fail_with_status(state: JobState, status: str, now: Millis) -> JobStep:
     if status == RunStatus.CPU_SHARE:
         cores = state.value.core.resources.cpu_cores
         detail += f" within its CPU share (cpu_share): --cpu-cores {cores}, or less under a provider's profile"
+    if status == RunStatus.DISK_FULL:
+        detail = _describe_full_disk(state)
     if status == RunStatus.COMPILE_CLOCK:
         detail = "preparing the program took longer than providers allow for its size"
     state = replace(

@@ -39,6 +39,8 @@ class ProviderResources(NamedTuple):
     plugins: tuple[Callable[[Node], ProviderPlugin | None], ...] = ()
     result_root: Path | None = None
     """The directory where runs write large result files before they are encrypted."""
+    reserve_bytes: int = 0
+    """The free space that the files of runs must leave, so that the node can go on working."""
     checks: MachineChecks | None = None
     cores: CoreLimit = NO_CORE_LIMIT
     """The limit that the engine shares with the enclave and the prover."""

@@ -26,6 +26,7 @@ from quorate.crypto.sealing import out_key
 from quorate.errors import DiskFull, QuotaReached, WorldError
 from quorate.execute.engine import Execution
 from quorate.execute.named_votes import divide_execution
+from quorate.execute.sandbox import disk_tree
 from quorate.files.private import make_private_folder, world_error
 from quorate.jobs.large_files import allows_large_results
 from quorate.model.job import JobCore
@@ -97,7 +98,7 @@ class ResultSealer:
         self._store = store
         self._root = root
         if root is not None:
-            shutil.rmtree(root, ignore_errors=True)
+            disk_tree.empty_folder(root)  # and not remove it, because an operator may have mounted a volume there
 
     @contextlib.asynccontextmanager
     async def open_folder(

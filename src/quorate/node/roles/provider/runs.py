@@ -19,7 +19,7 @@ from quorate.crypto.sealing import InputSecret, sealed_bytes
 from quorate.enclave.messages import RunSealed
 from quorate.errors import BadCommitment, BadSeal, MalformedBytes, MalformedModule, QuotaReached, TooLarge, UserError
 from quorate.execute.arrays import Arrays
-from quorate.execute.engine import Execution, Glimpse, Module
+from quorate.execute.engine import Execution, Glimpse, Module, Task
 from quorate.execute.kind import Guest, ProgramKind, guest_of
 from quorate.execute.kinds import kind_of
 from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
@@ -123,6 +123,7 @@ class Runs:
         self._data = MemberData(node)
         self._storage = node.part(StorageQueue)
         self._cores = resources.cores
+        self._reserve_bytes = resources.reserve_bytes
         self._caps = node.part(OrganisationCaps)
         self._node = node
         self._held = held
@@ -201,9 +202,7 @@ class Runs:
         began_s = loop.time()
         self._start_notices[key] = loop.call_later(step_s + STARTED_AFTER_S, self._notify_started, state, began_s)
         try:
-            task = replace(kind.task(key, job.core, guest), compiling=self._caps.allowance(COMPILING, state.node))
-            task = replace(task, result_folder=folder.path, memory_wait_ms=self._wait_ms(state))
-            execution = await self.holds.run(task, state)
+            execution = await self.holds.run(self._place_task(kind.task(key, job.core, guest), state, folder), state)
             after = kind.left_behind(guest, execution)
         except (UserError, MalformedBytes) as error:
             return Ended(lease.Unopenable(named(error)))
@@ -223,6 +222,16 @@ class Runs:
         if step_s:
             await asyncio.sleep((began_s - loop.time()) % step_s or step_s)
         return self._hand_over(sealed, meter, after)
+
+    def _place_task(self, task: Task, state: LeaseState, folder: ResultFolder) -> Task:
+        """Add to a job's task what this provider decides."""
+        return replace(
+            task,
+            limits=replace(task.limits, reserve_bytes=self._reserve_bytes),
+            compiling=self._caps.allowance(COMPILING, state.node),
+            result_folder=folder.path,
+            memory_wait_ms=self._wait_ms(state),
+        )
 
     def _wait_ms(self, state: LeaseState) -> int:
         """Return how long the job may still wait for memory or storage."""
