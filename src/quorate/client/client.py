@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import dataclasses
 import secrets
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
@@ -295,6 +296,8 @@ class Client(ProductNamespaces):
         Returns:
             The quote. Its `error` is set if the job could not be matched now.
         """
+        if draft.needs_fit:
+            draft = (await self.fit(draft)).draft
         (draft,) = await self.placer.placed([await self.lanes.chosen(draft)])
         return await self._submitter.quote(draft, colluders_per_mille)
 
@@ -311,7 +314,7 @@ class Client(ProductNamespaces):
         Raises:
             CohortTooLarge: Too few providers can run the job.
         """
-        (draft,) = await self.placer.placed([await self.lanes.chosen(draft)])
+        (draft,) = await self.placer.placed([await self.lanes.chosen(dataclasses.replace(draft, needs_fit=False))])
         fitting = self._fit_to_node(draft)
         return await (
             affordable(self.api, self.parties.requester, fitting, self.quote) if may_shrink(draft) else fitting
@@ -386,11 +389,20 @@ class Client(ProductNamespaces):
 
     async def _prepare_draft(self, draft: Draft, key: str = "") -> Draft:
         """Choose the draft's runtime, bind it to one build of its function if needed, and buy any reservation."""
+        if draft.needs_fit and not await self._is_submitted(draft, key):
+            draft = (await self.fit(draft)).draft
         draft = await self.lanes.chosen(draft, key)
         draft.note_choice()
         if depends_on_build(draft) and not (await self.placer.placed([draft]))[0].is_here:
             draft = await with_one_build(draft, self.quote)
         return await self.reservations.for_job(draft, key) if draft.buy else draft
+
+    async def _is_submitted(self, draft: Draft, key: str) -> bool:
+        """Return whether `key` names this draft's job, which must then be found even if its providers have gone."""
+        try:
+            return bool(key) and await self._submitter.knows(draft, key)
+        except errors.IdempotencyConflict:  # `fit` may have lowered the budget, so `submit` compares the fitted draft
+            return False
 
     async def run(self, draft: Draft, attempts: int = ATTEMPTS, submitted: OnSubmitted | None = None) -> Result:
         """Submit a job and wait for its result. A preemptible job is resubmitted each time that it is stopped.

@@ -189,6 +189,7 @@ class Draft:
             submission.
         hold: `named` if you set the budget. Otherwise `Client.fit` may lower the fuel until your free credits cover it,
             and then sets `shrunk`.
+        needs_fit: Whether the client still has to call `Client.fit` before it submits the job.
         slot_wait: Set if you left both the transfer timeout and the wait open. `timeouts.transfer_ms` then includes the
             default wait, which the client fits to the network and, from protocol 14 on, signs as `wait_ms`.
         votes_on_files: Whether the vote covers only the exit code and the files that the input's patterns name.
@@ -239,6 +240,7 @@ class Draft:
     started_ms: Millis | None = None
     hold: Literal["named", "usual", "shrunk"] = "named"
     request: RunRequest | None = field(default=None, repr=False, compare=False)
+    needs_fit: bool = field(default=False, repr=False, compare=False)
     slot_wait: SlotWait | None = field(default=None, repr=False)
     votes_on_files: bool = False
     scratch_bytes: int = field(default=0, repr=False)
@@ -410,6 +412,7 @@ class Draft:
         del rest["scratch_bytes"]  # it follows the offers, which may have changed by the next submission
         if not self.local_files:  # earlier releases have stored fingerprints without this field
             del rest["local_files"]
+        del rest["needs_fit"]  # a draft is the same job before and after `Client.fit`
         del rest["votes_on_files"]  # they lack this field too, and the input has the patterns
         if rest.pop("is_placed") and self.usual_proof and "proof" in rest:
             rest["proof"] = self.usual_proof

@@ -14,6 +14,7 @@ from tests.support.commands import is_refused, quorate
 from tests.support.networks.network import Network, running, until
 from tests.support.programs.images import busybox_image, processes_with, require_containers
 
+from quorate import Container
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.keys.sealing import Parties, quoted_core
 from quorate.errors import NetworkRunning
@@ -100,3 +101,21 @@ def test_nothing_is_left_running_when_the_providers_die(net: Network, image: Pat
     for number in (1, 2, 3):
         os.kill(net.process(f"provider-{number}").pid, signal.SIGKILL)
     until(lambda: not processes_with(word), 30, 0.1)
+
+
+def test_python_runs_a_voted_job_with_large_files_and_a_data_set(net: Network, image: Path, tmp_path: Path) -> None:
+    client = net.client()
+    (reference := tmp_path / "ref.txt").write_text("ACGT\n")
+    (reads := tmp_path / "reads").write_bytes(bytes(70_000_000))
+    client.add_data(reference, "genome")
+    script = "mkdir /opt; echo > /opt/x; cat ref.txt reads > all.bin; echo $$ > log.txt"
+    tool = Container(image, ["sh", "-c", script], files=[f"reads={reads}"], data=["genome"], vote_on=["*.bin"])
+    job = client.submit(tool.draft(), key="large")
+    assert client.submit(tool.draft(), key="large") == job
+    assert client.wait(job).save(tmp_path / "out")[0].read_bytes() == b"ACGT\n" + bytes(70_000_000)
+    client.wait_settled(job)
+    assert len(client.receipt(job).verdict.rounds[0].agreed) == 3
+
+    reads.write_bytes(b"\1" * 70_000_000)  # the same image must not bring back the earlier input
+    again = Container(image, ["head", "-c", "1", "reads"], files=[f"reads={reads}"])
+    assert client.run(again.draft()).decrypt() == b"\1"

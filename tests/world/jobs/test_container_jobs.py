@@ -13,19 +13,23 @@ from tests.support.job_drafts import draft_of
 from tests.support.programs.images import entry, join_archives, layer, link
 from tests.world.simulation.world import World, play
 
+from quorate import Container
+from quorate.cli.jobs.each_run import draft_each
 from quorate.cli.jobs.explain_output import refusal
 from quorate.cli.options.job_options import JobOptions
 from quorate.client.draft import Draft
 from quorate.client.drafting import containers
 from quorate.client.drafting.containers import container_start
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
-from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused, UnreadableFile, UserError
+from quorate.client.each.file_drafts import describe_files
+from quorate.errors import CohortTooLarge, ContradictoryOptions, InvalidField, PolicyRefused, UnreadableFile, UserError
 from quorate.execute.containers.packing import oci_archive
 from quorate.execute.containers.task import entry_version
 from quorate.execute.determinism.pinning import GLIBC_MIN
 from quorate.execute.kinds import is_large_container
 from quorate.model.runs.workspace import RunInput
 from quorate.model.serialization.codec import decode
+from quorate.node.roles.provider import offer_publisher
 
 START = {"Entrypoint": ["tool"], "Cmd": ["-v"], "Env": ["PATH=/opt", "A=image", "B=image"]}
 
@@ -317,3 +321,44 @@ def test_a_file_that_the_image_has_needs_no_note(capfd: pytest.CaptureFixture[st
     Path("tool.tar").write_bytes(oci_archive([layer(entry("bin/sh"), entry("app/lines"))], {"config": start}))
     drafted()
     assert "the shell command names" not in capfd.readouterr().err
+
+
+def test_the_python_call_drafts_the_job_of_the_command_line() -> None:
+    tool = Container("tool.tar", ["tool", "lines"], files=["lines"], stdin=b"1\n2\n", vote_on=["out/*"])
+    draft, typed = tool.draft(), drafted("tool", "lines", vote_on=("out/*",))
+    assert (draft.input, draft.choices, draft.proof) == (typed.input, typed.choices, typed.proof)
+    with pytest.raises(InvalidField, match=r"^command: this must be a list"):
+        Container("tool.tar", "tool lines")
+
+
+def test_each_notices_a_change_of_a_large_shared_file() -> None:
+    def identify(first: bytes) -> bytes:
+        Path("large").write_bytes(first)
+        os.truncate("large", 70_000_000)
+        options = JobOptions(container="tool.tar", file=("large",), input=Path("/dev/null"))
+        return draft_each(describe_files(["lines"]), ["tool"], options, Path("out"), here=False).identity
+
+    assert identify(b"a") == identify(b"a") != identify(b"b")
+
+
+def test_a_named_file_that_a_data_set_has_is_not_sent_again() -> None:
+    draft = drafted("tool", "lines", data=("lines",))
+    assert ([file.path for file in draft.local_files], decode(draft.input, RunInput).workspace.files) == (["lines"], ())
+
+
+@pytest.mark.slow
+def test_older_providers_get_only_the_jobs_that_they_can_run(monkeypatch: pytest.MonkeyPatch) -> None:
+    released = tuple(f"container:{choice[0].entry}" for choice in drafted().choices[1:])
+    with_capabilities = offer_publisher._with_capabilities
+    monkeypatch.setattr(
+        offer_publisher, "_with_capabilities", lambda offer, words: with_capabilities(offer, words + released)
+    )
+
+    async def story(world: World) -> None:
+        client = world.customers[0]
+        draft, quote = await client.fit(drafted())
+        assert (entry_version(draft.program.entry), draft.limits.output_bytes, quote.error) == (2, 64 << 20, "")
+        with pytest.raises(CohortTooLarge, match=r"only 0 of the 1 operators.* needs providers of release 0\.7\.0"):
+            await client.submit(Container("tool.tar", data=["lines"]).draft())
+
+    play(story, providers=1)

@@ -452,6 +452,14 @@ class Builder:
         self._asked = AskedLimits(**asked.named)
         return self
 
+    def fit_on_submit(self) -> Builder:
+        """Have `Client.submit` call `Client.fit` for the job, unless you have.
+
+        For internal use.
+        """
+        self._rest["needs_fit"] = True
+        return self
+
     def resources(
         self,
         *,
