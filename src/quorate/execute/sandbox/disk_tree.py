@@ -26,6 +26,8 @@ above SPARE_BYTES, and so stop a run whose results would fit."""
 FILE_SYSTEMS = {"ext4": 0xEF53, "xfs": 0x58465342, "btrfs": 0x9123683E, "zfs": 0x2FC12FC1, "overlay": 0x794C7630}
 """The supported types, by statfs(2) magic number. Network file systems, and those made for other operating systems,
 treat locks and deleted files differently."""
+OVERLAY_HOSTS = ("ext4", "xfs", "btrfs")
+"""The types on which every kernel can keep the changes of an overlay, such as a container's writable root."""
 LATEST_TIME_NS = (2**33 + 2**32) * 10**9 + 1
 """A timestamp that the disk must support. The determinism shim shifts the times that a job sets into the far future
 (SHIFT_S in `determinism/c/status.c`)."""
@@ -41,14 +43,17 @@ def detach_folder(path: str) -> int | None:
         return None
 
 
-def mount_tree(detached: int, folder: Path, tree: Path) -> None:
+def mount_tree(detached: int, folder: Path, tree: Path, *, holds_overlays: bool = False) -> None:
     """Store a sandbox's writable files on disk instead of in memory, if the disk is suitable.
 
     `detached` is the file descriptor of a detached mount of a directory on that disk. It is mounted at `folder`, and a
     new subdirectory of it at `tree`, the sandbox's writable root. `tree` stays in memory if the disk is nearly full, or
-    would not behave like the in-memory file system.
+    would not behave like the in-memory file system. With `holds_overlays`, it also stays there if the disk cannot keep
+    the changes of an overlay.
     """
     local_mounts.attach_tree(detached, bytes(folder))
+    if holds_overlays and _read_type(folder) not in map(FILE_SYSTEMS.get, OVERLAY_HOSTS):
+        return
     try:
         (folder / NAME).mkdir()
         if not (has_free_space(folder, AMPLE_BYTES) and _is_local(folder) and _behaves_like_memory(folder / NAME)):

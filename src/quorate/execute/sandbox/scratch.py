@@ -71,7 +71,7 @@ def fill(
     for folder in FOLDERS:
         folder.mkdir()
     if disk is not None:
-        disk_tree.mount_tree(disk, RESULTS, TREE)
+        disk_tree.mount_tree(disk, RESULTS, TREE, holds_overlays=command.has_writable_root)
     namespaces.mount_working_folder(BASE)
     _write_files(command)
     own = {mount.source for mount in command.mounts if mount.target == command.inputs_target}
