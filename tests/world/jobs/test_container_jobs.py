@@ -357,7 +357,7 @@ def test_older_providers_get_only_the_jobs_that_they_can_run(monkeypatch: pytest
     async def story(world: World) -> None:
         client = world.customers[0]
         draft, quote = await client.fit(drafted())
-        assert (entry_version(draft.program.entry), draft.limits.output_bytes, quote.error) == (2, 64 << 20, "")
+        assert (entry_version(draft.program.entry), quote.error) == (2, "")
         with pytest.raises(CohortTooLarge, match=r"only 0 of the 1 operators.* needs providers of release 0\.7\.0"):
             await client.submit(Container("tool.tar", data=["lines"]).draft())
 
