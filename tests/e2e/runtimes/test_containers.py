@@ -108,8 +108,9 @@ def test_python_runs_a_voted_job_with_large_files_and_a_data_set(net: Network, i
     (reference := tmp_path / "ref.txt").write_text("ACGT\n")
     (reads := tmp_path / "reads").write_bytes(bytes(70_000_000))
     client.add_data(reference, "genome")
+    genome = client.data("genome")
     script = "mkdir /opt; echo > /opt/x; cat ref.txt reads > all.bin; echo $$ > log.txt"
-    tool = Container(image, ["sh", "-c", script], files=[f"reads={reads}"], data=["genome"], vote_on=["*.bin"])
+    tool = Container(image, ["sh", "-c", script], files=[f"reads={reads}"], data=[genome], vote_on=["*.bin"])
     job = client.submit(tool.draft(), key="large")
     assert client.submit(tool.draft(), key="large") == job
     assert client.wait(job).save(tmp_path / "out")[0].read_bytes() == b"ACGT\n" + bytes(70_000_000)

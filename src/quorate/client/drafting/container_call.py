@@ -27,7 +27,7 @@ class Container:
         command: The program and its arguments. Default: the image's own command.
         files: The paths of files to send, of any size. `"NAME=PATH"` gives a file another name in the job.
         folders: The paths of directories to send.
-        data: The data sets to read, by name or from `Client.data`.
+        data: The data sets to read, from `Client.data` or by their names under `QUORATE_HOME`.
         environment: Variables that add to or replace those of the image.
         stdin: The standard input.
         repeatable: Whether several providers vote on the whole result. Default: one provider runs the job, unchecked.
