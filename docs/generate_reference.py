@@ -105,6 +105,7 @@ RETURNED_CLASSES = {
     "Services": "quorate.products.services.client.services",
     "TeamClient": "quorate.client.teams.team",
     "Tickets": "quorate.products.anonymity.client.tickets.client",
+    "Unchecked": "quorate.client.results.unchecked",
 }
 """Classes that users get from public functions and never import, with the modules that define them."""
 SOURCE = Path(errors.__file__).parent.parent

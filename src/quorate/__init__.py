@@ -26,7 +26,6 @@ if TYPE_CHECKING:
     from quorate.client.functions.return_values import FunctionFailed
     from quorate.client.legacy_policy import FirstDemands as Policy
     from quorate.client.results.result import Result
-    from quorate.client.results.unchecked import Unchecked
     from quorate.client.split.split_model import Split
     from quorate.errors import JobError, PeerError, QuorateError, UserError, WorldError
     from quorate.guest import progress, save, saved, stopping
@@ -53,7 +52,6 @@ __all__ = [
     "ResourceLimits",
     "Result",
     "Split",
-    "Unchecked",
     "UserError",
     "WorldError",
     "aconnect",
@@ -87,7 +85,6 @@ _PLACES = {
     "ResourceLimits": "quorate.client.draft",
     "Result": "quorate.client.results.result",
     "Split": "quorate.client.split.split_model",
-    "Unchecked": "quorate.client.results.unchecked",
     "UserError": "quorate.errors",
     "WorldError": "quorate.errors",
     "aconnect": "quorate.client.client",

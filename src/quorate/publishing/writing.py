@@ -245,7 +245,7 @@ async def read_voted_run(client: Client, job: str, draft: LargeFolderDraft) -> V
         )
     if view.votes_on_files:
         message = "a bundle records all output of a run, but this job has voted only on the files of its --vote-on"
-        raise InvalidField(message, field="job", fix="run the job again without --vote-on")
+        raise InvalidField(message, field="job", fix="run the job again without that option")
     original = await client.team.open_job(view.job, require_bundle_terms)
     found = await client.result(view.job)
     (result,) = found.elements()

@@ -9,6 +9,7 @@ from subprocess import CompletedProcess
 
 import pytest
 from tests.support.commands import is_refused, quorate
+from tests.support.networks.dashboards import dashboard
 from tests.support.networks.network import Network, running
 from tests.support.programs.images import busybox_image, require_containers
 
@@ -50,6 +51,10 @@ def test_the_option_that_a_split_vote_prints_gets_an_agreement(net: Network, tmp
     assert len({(rest / name).read_text() for name in ("stdout.txt", "stderr.txt", "files/run.log")}) == 1
     job = rest.name.removeprefix("unchecked-")
     assert json.loads(quorate(net.home, "logs", job, "--json").stdout)["unchecked"]
+    with dashboard(net.home) as pages:
+        shown = pages.read(f"/jobs/{net.client().status(job).job}")
+    for words in ("The printed output is one provider's", "The log is one provider's", "the other files run.log"):
+        assert words in shown
     is_refused(quorate(net.home, "receipt", job, "--bundle", "b.zip"), "InvalidField", "--vote-on")
 
 

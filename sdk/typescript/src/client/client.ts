@@ -425,10 +425,13 @@ export class Client {
         fix: "open the result with quorate result, or in Python",
       });
     if (known.job.core.votes_on_files)
-      throw new PolicyRefused("the job votes only on named files, and this SDK cannot keep its unchecked output apart", {
-        field: "vote_on",
-        fix: "open the result with quorate result, or in Python",
-      });
+      throw new PolicyRefused(
+        "the job votes only on named files, and this SDK cannot keep its unchecked output apart",
+        {
+          field: "vote_on",
+          fix: "open the result with quorate result, or in Python",
+        },
+      );
     if (!hasEnded(view)) throw new NotFinished(`the job is ${view.doing}`, { field: "job", fix: "wait for it" });
     if (!view.agreed || ["StateConflict", "TransferRefused"].includes(view.error)) throw endOf(view);
     const outcome = await this.door.ask("result", { job: view.job }, signal);
