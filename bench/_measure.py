@@ -45,6 +45,13 @@ def sized(full: int, tiny: int = 1) -> int:
     return tiny if "--tiny" in sys.argv else full
 
 
+def read_megabytes(full: int, tiny: int) -> int:
+    """Return the size that `--megabytes N` gives, or else the default."""
+    if "--megabytes" in sys.argv:
+        return int(sys.argv[sys.argv.index("--megabytes") + 1])
+    return sized(full, tiny)
+
+
 def versioned(*packages: str) -> str:
     return ", ".join(f"{package} {version(package)}" for package in packages)
 

@@ -1,26 +1,32 @@
-"""A second job with a 1 GB image on four providers, beside one with a tiny image. `--megabytes N` changes the size."""
+"""A second job with a 1 GB image on four providers, beside one with a tiny image. `--megabytes N` changes the size.
+
+The warm run of a workload is then compared with the same image in plain bubblewrap. That needs root, `xz`, and the
+hosts of the tests.
+"""
 
 from __future__ import annotations
 
 import hashlib
 import io
 import json
+import os
 import random
 import sys
 import tarfile
 from functools import partial
 from pathlib import Path
 
-from _measure import QUORATE, Figure, alternating, report, require_equal, run, sized, workplace
+from _hosts import measure_cpu_s, open_lan, read_cpu_s, run_on, start_network
+from _measure import QUORATE, Figure, alternating, read_megabytes, report, require_equal, run, sized, workplace
 from _network import network
 from large_files import read_peak_mib
 
 from quorate.execute.containers.archive import PROCESSORS
-from quorate.execute.containers.packing import layer_of_programs
+from quorate.execute.containers.packing import layer_of_programs, oci_archive
 from quorate.execute.worker_jail import machine_name
 from quorate.node.deployment.configs import Switches
 
-MEGABYTES = int(sys.argv[sys.argv.index("--megabytes") + 1]) if "--megabytes" in sys.argv else sized(1000, 140)
+MEGABYTES = read_megabytes(1000, 140)
 PROVIDERS = sized(4, 3)
 FILE_BYTES, FILES_IN_FOLDER = 40_000, 10
 DELAY_GOAL_S, GROWTH_GOAL_MB = 2, 200
@@ -28,6 +34,14 @@ METHOD = (
     "`quorate run --container IMAGE --repeatable -- echo ran` on a new local network. The large image has files of "
     "40 kB, ten in each directory, about as in a Linux distribution. Times are medians of the whole command, after a "
     "first job with each image. Growth is that of the peak resident size of a node, over all jobs with the large image."
+)
+READS, READ_BASES = sized(50_000, 1000), 100
+WORKLOAD = ("sh", "-c", "sort reads.txt | uniq -c | xz > counts.xz")
+WORKLOAD_RUNS = sized(3)
+WORKLOAD_METHOD = (
+    f"The workload is `{WORKLOAD[-1]}` over a data set of {READS:,} random DNA reads, with `--repeatable` at one "
+    f"provider on its own host. Its CPU time is that of the provider with its jails, as the median of {WORKLOAD_RUNS} "
+    "alternating runs."
 )
 
 
@@ -64,6 +78,44 @@ def time_job(image: Path, home: Path) -> float:
     return seconds
 
 
+def prepare_plain_run(layer: bytes) -> tuple[str, ...]:
+    """Unpack the layer, and return the command that runs a program of it in the directory `work`."""
+    Path("layer.tar").write_bytes(layer)
+    for name in ("work", "proc", "dev", "tmp"):
+        Path("root", name).mkdir(parents=True)
+    run("tar", "-xf", "layer.tar", "-C", "root")
+    mounts = "--ro-bind root / --bind work /work --proc /proc --dev /dev --tmpfs /tmp --chdir /work"
+    return ("bwrap", "--unshare-all", "--clearenv", "--setenv", "PATH", "/bin", *mounts.split())
+
+
+def measure_workload() -> Figure:
+    dice = random.Random(0)
+    layer = layer_of_programs("sh", "sort", "uniq", "xz")
+    with open_lan() as lan:
+        Path("image.tar").write_bytes(oci_archive([layer], {}))
+        Path("work").mkdir()
+        reads = ("".join(dice.choices("ACGT", k=READ_BASES)) + "\n" for _ in range(READS))
+        Path("work/reads.txt").write_text("".join(reads))
+        plain_run = prepare_plain_run(layer)
+        requester, provider = lan.host("requester"), lan.host("provider")
+        start_network(requester, [provider], "--containers")
+        requester.quorate("data", "add", "work/reads.txt")
+
+        def measure_job() -> float:
+            Path("results/counts.xz").unlink(missing_ok=True)
+            options = ("--data", "reads", "--repeatable", "--proof", "trust", "--out", "results")
+            before_s = read_cpu_s([provider])
+            run_on(requester, QUORATE, "run", "--container", "image.tar", *options, "--", *WORKLOAD)
+            return read_cpu_s([provider]) - before_s
+
+        def measure_plain() -> float:
+            return measure_cpu_s([], lambda: run(*plain_run, *WORKLOAD))
+
+        ours, theirs = alternating(WORKLOAD_RUNS, measure_job, measure_plain)
+        require_equal(Path("results/counts.xz").read_bytes(), Path("work/counts.xz").read_bytes())
+    return Figure("CPU time of a workload's warm run", "s", ours, "plain bubblewrap", theirs, at_most=1.1)
+
+
 def main() -> None:
     with workplace() as folder, network(PROVIDERS, Switches(containers=True)) as net:
         tiny, large = folder / "tiny.tar", folder / "large.tar"
@@ -79,8 +131,9 @@ def main() -> None:
     figures = [
         Figure(name, "s", large_s, peer, tiny_s + DELAY_GOAL_S, at_most=1),
         Figure("The largest growth of a node", "MB", growth_mb, "the goal", GROWTH_GOAL_MB, at_most=1),
+        measure_workload(),
     ]
-    report(METHOD, figures)
+    report(f"{METHOD} {WORKLOAD_METHOD} The load average was {os.getloadavg()[1]:.0f}.", figures)
 
 
 if __name__ == "__main__":
