@@ -95,11 +95,12 @@ def measure_workload() -> Figure:
         Path("image.tar").write_bytes(oci_archive([layer], {}))
         Path("work").mkdir()
         reads = ("".join(dice.choices("ACGT", k=READ_BASES)) + "\n" for _ in range(READS))
-        Path("work/reads.txt").write_text("".join(reads))
+        Path("reads.txt").write_text("".join(reads))
+        os.link("reads.txt", "work/reads.txt")
         plain_run = prepare_plain_run(layer)
         requester, provider = lan.host("requester"), lan.host("provider")
         start_network(requester, [provider], "--containers")
-        requester.quorate("data", "add", "work/reads.txt")
+        requester.quorate("data", "add", "reads.txt")
 
         def measure_job() -> float:
             Path("results/counts.xz").unlink(missing_ok=True)

@@ -19,6 +19,8 @@ from typing import NamedTuple
 from _hosts import Host, measure_cpu_s, open_lan, run_on, start_network, start_ssh_servers
 from _measure import QUORATE, Figure, read_megabytes, report, require_equal, run
 
+from quorate.model.runs.large_files import INLINE_TOTAL_BYTES_MAX
+
 MEGABYTES = read_megabytes(2000, 70)
 PROVIDERS = 4
 MEMORY_GOAL_MIB = 300
@@ -133,7 +135,9 @@ def main() -> None:
         scp_s = measure_scp(lan.folder, requester, providers)
         start_network(requester, providers)
         run_on(requester, QUORATE, "run", "--runtime", "native", "small.py")  # This starts the providers' workers.
-        tenth = measure_jobs(requester, providers, MEGABYTES // 10)  # first, because a peak never falls
+        tenth = None
+        if MEGABYTES // 10 * len(MEGABYTE) > INLINE_TOTAL_BYTES_MAX:  # Smaller files travel whole, in memory.
+            tenth = measure_jobs(requester, providers, MEGABYTES // 10)  # first, because a peak never falls
         large = measure_jobs(requester, providers, MEGABYTES)
     size, smaller, goal = f"{MEGABYTES:,} MB", f"{MEGABYTES // 10:,} MB", MEMORY_GOAL_MIB
     figures = [
@@ -141,9 +145,12 @@ def main() -> None:
         Figure("Peak memory of the client", "MiB", large.client_mib, "the goal", goal, at_most=1),
         Figure("Peak memory of the requester's node", "MiB", large.node_mib, "the goal", goal, at_most=1),
         Figure("Peak memory of a provider's node", "MiB", large.provider_mib, "the goal", goal, at_most=1),
-        Figure("CPU time at ten times the size", "s", large.cpu_s, smaller, tenth.cpu_s, at_most=10),
-        Figure("Largest peak at ten times the size", "MiB", max(large[1:]), smaller, max(tenth[1:]), at_most=10),
     ]
+    if tenth is not None:
+        figures += [
+            Figure("CPU time at ten times the size", "s", large.cpu_s, smaller, tenth.cpu_s, at_most=10),
+            Figure("Largest peak at ten times the size", "MiB", max(large[1:]), smaller, max(tenth[1:]), at_most=10),
+        ]
     report(f"{METHOD} The load average was {os.getloadavg()[1]:.0f}.", figures)
 
 
