@@ -63,7 +63,7 @@ PYTHON_PAGES = {
     "bundles": ("Bundles", "make_bundle MadeBundle verify_bundle BundleCheck rerun_bundle RerunResult"),
     "functions": ("Functions as jobs", "job JobFunction FunctionCalls FunctionFailed progress save saved stopping"),
     "client": ("The client", "connect aconnect Quorate Client"),
-    "builder": ("Building a job", "Job Builder Container ResourceLimits Demands Policy Draft"),
+    "builder": ("Building a job", "Job Builder ResourceLimits Demands Policy Draft"),
     "results": ("Results and receipts", "Result Unchecked JobView Quote Receipt verify_evidence"),
     "models": ("Models", "Models Answer Split"),
     "services": ("Services", "Services"),

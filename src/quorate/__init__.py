@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     from quorate.client.client import Client, aconnect
     from quorate.client.draft import Draft, ResourceLimits
     from quorate.client.drafting.builder import NewJob as Job
-    from quorate.client.drafting.container_call import Container
     from quorate.client.functions.decorator import job
     from quorate.client.functions.return_values import FunctionFailed
     from quorate.client.legacy_policy import FirstDemands as Policy
@@ -36,7 +35,6 @@ if TYPE_CHECKING:
 
 __all__ = [
     "Client",
-    "Container",
     "Demands",
     "Draft",
     "FunctionFailed",
@@ -69,7 +67,6 @@ __all__ = [
 
 _PLACES = {
     "Client": "quorate.client.client",
-    "Container": "quorate.client.drafting.container_call",
     "Draft": "quorate.client.draft",
     "FunctionFailed": "quorate.client.functions.return_values",
     "Job": "quorate.client.drafting.builder",

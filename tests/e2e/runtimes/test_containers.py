@@ -14,7 +14,7 @@ from tests.support.commands import is_refused, quorate
 from tests.support.networks.network import Network, running, until
 from tests.support.programs.images import busybox_image, processes_with, require_containers
 
-from quorate import Container
+from quorate import Job
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.keys.sealing import Parties, quoted_core
 from quorate.errors import NetworkRunning
@@ -110,13 +110,13 @@ def test_python_runs_a_voted_job_with_large_files_and_a_data_set(net: Network, i
     client.add_data(reference, "genome")
     genome = client.data("genome")
     script = "mkdir /opt; echo > /opt/x; cat ref.txt reads > all.bin; echo $$ > log.txt"
-    tool = Container(image, ["sh", "-c", script], files=[f"reads={reads}"], data=[genome], vote_on=["*.bin"])
-    job = client.submit(tool.draft(), key="large")
-    assert client.submit(tool.draft(), key="large") == job
+    tool = Job.container(image, ["sh", "-c", script], files=[f"reads={reads}"], data=[genome], vote_on=["*.bin"])
+    job = client.submit(tool.build(), key="large")
+    assert client.submit(tool.build(), key="large") == job
     assert client.wait(job).save(tmp_path / "out")[0].read_bytes() == b"ACGT\n" + bytes(70_000_000)
     client.wait_settled(job)
     assert len(client.receipt(job).verdict.rounds[0].agreed) == 3
 
     reads.write_bytes(b"\1" * 70_000_000)  # the same image must not bring back the earlier input
-    again = Container(image, ["head", "-c", "1", "reads"], files=[f"reads={reads}"])
-    assert client.run(again.draft()).decrypt() == b"\1"
+    again = Job.container(image, ["head", "-c", "1", "reads"], files=[f"reads={reads}"])
+    assert client.run(again.build()).decrypt() == b"\1"

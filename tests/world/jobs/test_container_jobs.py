@@ -13,7 +13,7 @@ from tests.support.job_drafts import draft_of
 from tests.support.programs.images import entry, join_archives, layer, link
 from tests.world.simulation.world import World, play
 
-from quorate import Container
+from quorate import Job
 from quorate.cli.jobs.each_run import draft_each
 from quorate.cli.jobs.explain_output import refusal
 from quorate.cli.options.job_options import JobOptions
@@ -324,11 +324,11 @@ def test_a_file_that_the_image_has_needs_no_note(capfd: pytest.CaptureFixture[st
 
 
 def test_the_python_call_drafts_the_job_of_the_command_line() -> None:
-    tool = Container("tool.tar", ["tool", "lines"], files=["lines"], stdin=b"1\n2\n", vote_on=["out/*"])
-    draft, typed = tool.draft(), drafted("tool", "lines", vote_on=("out/*",))
+    tool = Job.container("tool.tar", ["tool", "lines"], files=["lines"], stdin=b"1\n2\n", vote_on=["out/*"])
+    draft, typed = tool.build(), drafted("tool", "lines", vote_on=("out/*",))
     assert (draft.input, draft.choices, draft.proof) == (typed.input, typed.choices, typed.proof)
     with pytest.raises(InvalidField, match=r"^command: this must be a list"):
-        Container("tool.tar", "tool lines")
+        Job.container("tool.tar", "tool lines")
 
 
 def test_each_notices_a_change_of_a_large_shared_file() -> None:
@@ -359,6 +359,6 @@ def test_older_providers_get_only_the_jobs_that_they_can_run(monkeypatch: pytest
         draft, quote = await client.fit(drafted())
         assert (entry_version(draft.program.entry), quote.error) == (2, "")
         with pytest.raises(CohortTooLarge, match=r"only 0 of the 1 operators.* needs providers of release 0\.7\.0"):
-            await client.submit(Container("tool.tar", data=["lines"]).draft())
+            await client.submit(Job.container("tool.tar", data=["lines"]).build())
 
     play(story, providers=1)
