@@ -27,6 +27,8 @@ from quorate.execute.containers.packing import oci_archive
 from quorate.execute.containers.task import entry_version
 from quorate.execute.determinism.pinning import GLIBC_MIN
 from quorate.execute.kinds import is_large_container
+from quorate.execute.kinds.container import ContainerKind
+from quorate.model.job import JobCore
 from quorate.model.runs.workspace import RunInput
 from quorate.model.serialization.codec import decode
 from quorate.node.roles.provider import offer_publisher
@@ -346,13 +348,16 @@ def test_a_named_file_that_a_data_set_has_is_not_sent_again() -> None:
     assert ([file.path for file in draft.local_files], decode(draft.input, RunInput).workspace.files) == (["lines"], ())
 
 
+def offer_entries(monkeypatch: pytest.MonkeyPatch, variants: list[Draft]) -> None:
+    """Let the simulated providers offer the programs of these drafts."""
+    entries = tuple(variant.program.capabilities[0] for variant in variants)
+    build = offer_publisher._with_capabilities
+    monkeypatch.setattr(offer_publisher, "_with_capabilities", lambda offer, words: build(offer, words + entries))
+
+
 @pytest.mark.slow
 def test_older_providers_get_only_the_jobs_that_they_can_run(monkeypatch: pytest.MonkeyPatch) -> None:
-    released = tuple(f"container:{choice[0].entry}" for choice in drafted().choices[1:])
-    with_capabilities = offer_publisher._with_capabilities
-    monkeypatch.setattr(
-        offer_publisher, "_with_capabilities", lambda offer, words: with_capabilities(offer, words + released)
-    )
+    offer_entries(monkeypatch, drafted().variants[1:])
 
     async def story(world: World) -> None:
         client = world.customers[0]
@@ -360,5 +365,35 @@ def test_older_providers_get_only_the_jobs_that_they_can_run(monkeypatch: pytest
         assert (entry_version(draft.program.entry), quote.error) == (2, "")
         with pytest.raises(CohortTooLarge, match=r"only 0 of the 1 operators.* needs providers of release 0\.7\.0"):
             await client.submit(Job.container("tool.tar", data=["lines"]).build())
+
+    play(story, providers=1)
+
+
+def test_each_needs_the_third_entry_only_for_its_large_files() -> None:
+    Path("large").touch()
+    os.truncate("large", 70_000_000)
+    options = JobOptions(container="tool.tar", input=Path("/dev/null"))
+    drafts = draft_each(describe_files(["large", "lines"]), ["tool"], options, Path("out"), here=False)
+    assert [list_versions(drafts.draft([place])) for place in (0, 1)] == [[3], [3, 2, 1]]
+
+
+@pytest.mark.slow
+def test_an_older_node_gets_an_entry_that_it_knows(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(containers, "INLINE_BYTES_MAX", 0)
+    offer_entries(monkeypatch, drafted().variants)
+    require_options = ContainerKind.require_options
+
+    def refuse_as_released(kind: ContainerKind, core: JobCore) -> None:
+        if core.data and is_large_container(core.program):
+            raise ContradictoryOptions("a container cannot read data sets", field="data")
+        require_options(kind, core)
+
+    async def story(world: World) -> None:
+        client, small, large = world.customers[0], drafted(), drafted(data=("lines",))
+        assert entry_version((await client.fit(small)).draft.program.entry) == 3
+        monkeypatch.setattr(ContainerKind, "require_options", refuse_as_released)
+        assert entry_version((await client.fit(small)).draft.program.entry) == 2
+        with pytest.raises(ContradictoryOptions, match="restart your node"):
+            await client.fit(large)
 
     play(story, providers=1)
