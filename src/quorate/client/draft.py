@@ -189,7 +189,7 @@ class Draft:
             submission.
         hold: `named` if you set the budget. Otherwise `Client.fit` may lower the fuel until your free credits cover it,
             and then sets `shrunk`.
-        needs_fit: Whether the client still has to call `Client.fit` before it submits the job.
+        needs_fit: Whether the client still has to call `Client.fit` before it submits the job. For internal use.
         slot_wait: Set if you left both the transfer timeout and the wait open. `timeouts.transfer_ms` then includes the
             default wait, which the client fits to the network and, from protocol 14 on, signs as `wait_ms`.
         votes_on_files: Whether the vote covers only the exit code and the files that the input's patterns name.

@@ -44,7 +44,7 @@ class DividedExecution(Execution, frozen=True, kw_only=True):
 def divide_execution(execution: Execution, vote_on: tuple[str, ...], folder: str) -> DividedExecution:
     """Divide a run by the job's patterns. `folder` holds the run's large files, and afterwards those of the voted part.
     The function blocks, and raises OSError."""
-    contents = _list_contents(execution.files)
+    contents = _list_contents(execution.files, has_large_files=bool(folder))
     # The client decides from a script's record whether to accept the result, or to send more files. So a single
     # provider must not be able to forge it.
     record = [file for file in execution.files if file.path == RECORD]
@@ -71,12 +71,14 @@ def divide_execution(execution: Execution, vote_on: tuple[str, ...], folder: str
     )
 
 
-def _list_contents(files: Sequence[RunFile]) -> dict[str, _Content]:
+def _list_contents(files: Sequence[RunFile], *, has_large_files: bool) -> dict[str, _Content]:
+    """Return the content of each file by its path. If the run cannot have large files, the guest itself may have
+    written their list, to make this process read the provider's own files. That list is ignored."""
     contents: dict[str, _Content] = {}
     for file in files:
-        if file.path == LARGE_RESULTS_FILE:
+        if file.path == LARGE_RESULTS_FILE and has_large_files:
             contents |= {large.path: large for large in decode(file.content, LargeFiles).files}
-        elif file.path != RECORD:
+        elif file.path not in (RECORD, LARGE_RESULTS_FILE):
             contents[file.path] = file.content
     return contents
 

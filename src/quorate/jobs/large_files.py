@@ -64,7 +64,7 @@ def _suggest_options(core: JobCore) -> str:
     if kind_of(core.program).has_wheels:
         return "use providers with a newer Quorate than 0.3.0"
     if core.program.kind in (CONTAINER, PINNED_CONTAINER):
-        return "use the entry with the flag v3"
+        return "use providers of release 0.7.0 or later"
     return "use --runtime native"
 
 

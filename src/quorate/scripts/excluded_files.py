@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import glob
 import os
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from itertools import pairwise
 from pathlib import Path
@@ -15,6 +16,9 @@ from quorate.model.text_encodings import as_utf8
 
 RESULTS_FOLDER = ".quorate-results"
 """The directory that temporarily holds the large results of local runs."""
+UNCHECKED_FOLDERS = re.compile(r"unchecked-(elements|here-\d+|[0-9a-f]{8})")
+"""The directories of what `--vote-on` has left unchecked. One provider wrote their files, so they become the input of
+a later job only if the user names them."""
 NEVER_MISSED = frozenset({".git", ".hg", ".svn", "__pycache__", RESULTS_FOLDER})  # left out without a warning
 CACHES = frozenset(
     {".ipynb_checkpoints", ".mypy_cache", ".pytest_cache", ".ruff_cache", ".hypothesis", ".terraform", ".direnv"}
@@ -81,6 +85,14 @@ _SECRET = (
     r"|client_secret[\w.-]*|service[_-]?account[\w.-]*)(\.(json|ya?ml|toml|ini|cfg|conf|txt))?)"
     r"(~|\.(bak|backup|old|orig))?"
 )
+
+
+def match_files(pattern: str) -> Iterator[str]:
+    """Yield the files that match a pattern of `--each`, but none in an unchecked directory that it does not name."""
+    named = Path(pattern).parts
+    for path in filter(os.path.isfile, glob.iglob(pattern, recursive=True)):
+        if not any(UNCHECKED_FOLDERS.fullmatch(name) and name not in named for name in Path(path).parts[:-1]):
+            yield path
 
 
 def is_secret(file: Path, within: Path) -> bool:
@@ -192,9 +204,8 @@ class Sieve:
         """Return whether the file or directory may be sent, and record the warnings that `tell` reports later."""
         if source.name in NEVER_MISSED:
             return False
-        if is_folder and (
-            source.name in _SECRET_FOLDERS or is_tool_directory(source, keeps_packages=self.keeps_packages)
-        ):
+        is_withheld = source.name in _SECRET_FOLDERS or UNCHECKED_FOLDERS.fullmatch(source.name)
+        if is_folder and (is_withheld or is_tool_directory(source, keeps_packages=self.keeps_packages)):
             self.left_out.append(f"{source}/")
         elif not is_folder and is_secret(source, within):
             self.left_out.append(str(source))

@@ -29,12 +29,12 @@ from quorate.execute.engine import Execution, Limits
 from quorate.execute.packages.cache import LIMIT_VARIABLE
 from quorate.execute.sandbox.command import LAYERS, PROCESSES_MAX
 from quorate.execute.sandbox.selftest import probe_isolation
-from quorate.execute.sandbox.stray_files import REMARK
 from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.execute.worker_jail import machine_name
 from quorate.model.job_parts.dataset import BLOCK_BYTES, DataFile, DataSet, chunk_count
 from quorate.model.program import REPEATABLE
 from quorate.model.runs.large_files import LocalFile
+from quorate.model.runs.output import STRAY_REMARK
 from quorate.model.runs.workspace import NO_WORKSPACE, RunFile
 from quorate.model.units import MIB
 
@@ -284,8 +284,8 @@ def test_files_on_disk_do_not_count_as_memory_and_have_their_own_limit(writable:
     done = run(f"{fill} of=/var/tmp/a && {fill} of=/tmp/a && echo new > notes")
     assert (done.status, done.files) == ("success", (RunFile("notes", b"new\n"),))
     hidden = f"mkdir /d; exec 3> /d/a; busybox rm /d/a; {fill} count=70 >&3; while :; do :; done"
-    assert run(hidden).status == "disk_full"
-    assert run(f"mkdir /d; {fill} count=70 of=/d/a; chmod 0 /d").status == "disk_full"
+    assert run(hidden).status == "scratch_limit"
+    assert run(f"mkdir /d; {fill} count=70 of=/d/a; chmod 0 /d").status == "scratch_limit"
 
 
 def test_a_provider_offers_its_disk_for_containers(machine: Machine, tmp_path: Path) -> None:
@@ -301,7 +301,7 @@ def list_stray_files(machine: Machine, script: str, profile: str = "command") ->
     task = msgspec.structs.replace(machine.task(script), profile=profile)
     done = machine.runner.run(machine.containers.run(task))
     assert (done.status, done.files) == ("success", ())
-    return done.log.removeprefix(REMARK).decode().strip()
+    return done.log.removeprefix(STRAY_REMARK).decode().strip()
 
 
 def test_files_outside_the_working_folder_are_named(writable: Machine) -> None:

@@ -13,7 +13,10 @@ from tests.support.networks.dashboards import dashboard
 from tests.support.networks.network import Network, running
 from tests.support.programs.images import busybox_image, require_containers
 
+from quorate.client.each.file_drafts import find_files
 from quorate.node.deployment.configs import Switches
+from quorate.scripts.excluded_files import Sieve
+from quorate.scripts.job_files import listed
 
 pytestmark = pytest.mark.slow
 
@@ -74,6 +77,20 @@ def test_each_file_gets_its_own_vote_and_its_own_unchecked_directory(net: Networ
     assert "are unchecked, in unchecked-elements/" in done.stderr
     assert [path.name for path in tmp_path.glob("elements/*/**/*") if path.is_file()] == ["answer"] * 2
     assert len(list(tmp_path.glob("unchecked-elements/[ab]/*/files/run.log"))) == 2
+    (next(tmp_path.glob("unchecked-elements/a/*/files")) / "planted.in").write_text("a provider's file")
+    assert [file.name for file in find_files("**/*.in", Path("elements"))] == ["a.in", "b.in"]
+    assert len(find_files("unchecked-elements/**/*.in", Path("elements"))) == 1
+    assert not any("unchecked" in file.path for file in listed([], ["."], Sieve()))
+
+
+def test_files_outside_the_working_directory_are_named_where_no_log_is_shown(net: Network, tmp_path: Path) -> None:
+    script = "mkdir /outputs; echo 1 > /outputs/table.csv"
+    facts = json.loads(run(net, "--json", script=script).stdout)
+    assert "'/outputs/table.csv'" in facts["not_returned"]
+    assert "'/outputs/table.csv'" in quorate(net.home, "result", facts["job"]).stderr
+    (tmp_path / "a.in").touch()
+    (note,) = json.loads(run(net, "--json", "--each", "*.in", script=script).stdout)["notes"]
+    assert note.startswith("for a.in: not returned")
 
 
 def test_large_voted_files_return_and_large_unchecked_ones_are_named(net: Network, tmp_path: Path) -> None:

@@ -64,7 +64,7 @@ print(os.path.getsize("/tmp/temporary") >> 20)
 )
 def test_a_run_above_its_limit_fails_without_a_result(script, folder):
     done = run_script(script, folder, scratch_bytes=8 * MIB, run_ms=120_000)
-    assert (done.status, done.files) == ("disk_full", ())
+    assert (done.status, done.files) == ("scratch_limit", ())
     assert list(folder.iterdir()) == []
 
 
@@ -86,7 +86,7 @@ def test_a_full_disk_refuses_a_run_and_fails_one_that_has_begun(folder, monkeypa
         run_script("print('done')", folder, **limits)
     monkeypatch.setattr(disk_tree, "has_reserve", lambda *_: True)  # only here, and not in the supervisor
     done = run_script("print('done')", folder, **limits)
-    assert (done.status, done.output) == ("disk_full", b"")
+    assert (done.status, done.output) == ("scratch_limit", b"")
 
 
 @pytest.mark.parametrize(("place", "offered"), [("/var/tmp", (NATIVE_DISK,)), ("/dev/shm", ())])

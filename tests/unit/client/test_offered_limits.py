@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 from tests.support.programs import guests
 
@@ -125,3 +126,12 @@ def test_requested_storage_limits_the_files_on_disk_unless_it_fits_into_memory(
     fitted = fit_disks(draft, (32,) * 4)
     assert fitted.scratch_bytes == scratch_gib * GIB
     assert GIB < fitted.limits.output_bytes < asked_gib * GIB // 2
+
+
+@pytest.mark.parametrize(("votes_on_files", "scratch_gib"), [(False, 0), (True, 32)])
+def test_a_vote_on_all_that_an_unpinned_container_writes_keeps_its_files_in_memory(
+    votes_on_files: bool, scratch_gib: int
+) -> None:
+    program = msgspec.structs.replace(script().program, kind="container", profile="repeatable", entry="amd64 v3")
+    draft = script(program=program, votes_on_files=votes_on_files)
+    assert fit_disks(draft, (32,) * 4).scratch_bytes == scratch_gib * GIB

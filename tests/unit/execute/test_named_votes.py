@@ -123,3 +123,15 @@ def test_each_pattern_needs_a_match_unless_the_run_has_failed_anyway(tmp_path: P
     assert {file.path for file in divided.files} == files.keys()
     failed = divide(tmp_path, {"b": b""}, {}, "a", status="nonzero_exit")
     assert (failed.status, failed.unmatched, failed.unchecked.stderr) == (RunStatus.NONZERO_EXIT, (), b"log")
+
+
+@pytest.mark.parametrize("pattern", ["out", "*"])
+def test_a_list_of_large_files_that_the_guest_wrote_opens_no_file(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, pattern: str
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    Path("identity.key").write_bytes(b"secret")
+    forged = encode(LargeFiles(files=(LargeFile("identity.key", 1, bytes(32)),)))
+    run = Execution(status=RunStatus.SUCCESS, files=(RunFile(LARGE_RESULTS_FILE, forged), RunFile("out", b"1")))
+    divided = divide_execution(run, (pattern,), "")
+    assert (divided.files, divided.unchecked.files) == ((RunFile("out", b"1"),), ())

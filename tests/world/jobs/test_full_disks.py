@@ -30,7 +30,7 @@ def play_disks(story: Any, full: range, providers: int, without_disk: int = 0) -
         return replace(offer, capabilities=(*offer.capabilities, *SCRIPT.capabilities, *disk))
 
     def differs(number: int) -> dict[str, Any]:
-        return {"status": "disk_full", "output": b""} if number in full else {}
+        return {"status": "scratch_limit", "output": b""} if number in full else {}
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(genesis, "LIMITS", replace(genesis.LIMITS, output_bytes=65 * MIB))

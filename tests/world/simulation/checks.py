@@ -37,7 +37,7 @@ TERMINAL_RANK = 3
 WALK_EVERY_BLOCKS = 100
 FAILURES = {
     "wall_clock", "cpu_share", "compile_clock", "native_stack_overflow", "worker_death", "cancelled", "session_failed",
-    "disk_full",
+    "scratch_limit",
 }  # fmt: skip
 
 

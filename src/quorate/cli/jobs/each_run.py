@@ -132,7 +132,9 @@ def _report(
     if output.json:
         elements = [_describe(file, endings.get(place), where) for place, file in enumerate(drafts.files)]
         spent = {"elapsed_ms": elapsed_ms, "paid_micro": runs.paid_micro, "paid_before_micro": results.earlier_micro}
-        rest = {"unchecked": {"directory": unchecked, "notes": results.notes}} if drafts.template.votes_on_files else {}
+        rest: dict[str, object] = {"notes": results.notes} if results.notes else {}
+        if drafts.template.votes_on_files:
+            rest["unchecked"] = {"directory": unchecked}
         state = "failed" if failed else "completed"
         facts = {"state": state, "elements": elements, "files": saved_as_data(results.saved), **spent}
         render.say_json(facts | rest | image_as_data(drafts.image))

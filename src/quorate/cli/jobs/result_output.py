@@ -21,7 +21,14 @@ from quorate.cli.jobs.bytecode_output import shown_call
 from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.terminal import render
 from quorate.cli.terminal.output_files import require_place, write_whole
-from quorate.client.formatting.run_endings import describe_price, find_run_error, out_of_stack, stopped, with_price
+from quorate.client.formatting.run_endings import (
+    describe_price,
+    find_run_error,
+    find_stray_remark,
+    out_of_stack,
+    stopped,
+    with_price,
+)
 from quorate.client.models.results import ModelResult
 from quorate.client.models.split_results import SplitResult
 from quorate.client.records.run_record_check import RunRecord
@@ -31,6 +38,7 @@ from quorate.client.results.unchecked_saving import SavedUnchecked, keep_uncheck
 from quorate.client.user_text.user_warnings import build_refutation_field
 from quorate.model.contracts.contract_call import CALL_OUTCOME
 from quorate.model.job_parts.media_types import NPY, WAV
+from quorate.model.program import CONTAINER, PINNED_CONTAINER
 from quorate.model.runs.trap import RunStatus
 from quorate.privacy.tiers import tier_called
 from quorate.verify.methods import method_named
@@ -101,6 +109,12 @@ async def _fetch_result(client: Client, view: JobView) -> Result:
         raise
 
 
+def _refuse_out_for_shares(where: Destination) -> None:
+    if where.folder or where.stdout:
+        message = "a job on secret shares creates no files, so --out has nothing to save"
+        raise errors.ContradictoryOptions(message, field="out", fix="omit --out, and add > FILE to save the result")
+
+
 async def write_result(
     client: Client,
     view: JobView,
@@ -117,9 +131,7 @@ async def write_result(
     """
     found = await _fetch_result(client, view)
     if print_value := products.result_printer(found):
-        if where.folder or where.stdout:
-            message = "a job on secret shares creates no files, so --out has nothing to save"
-            raise errors.ContradictoryOptions(message, field="out", fix="omit --out, and add > FILE to save the result")
+        _refuse_out_for_shares(where)
         print_value(found, output)
         return 0
     if found.status == RunStatus.STOPPED:
@@ -129,7 +141,7 @@ async def write_result(
     parts = found.elements()
     record = RunRecord(origin := client.origin_of(view.job), parts)
     where.review(record, parts)
-    log = await client.logs(view.job) if view.program_failed else b""
+    log = await client.logs(view.job) if view.program_failed or view.kind in (CONTAINER, PINNED_CONTAINER) else b""
     error = find_run_error(view, client.genesis.caps.limits, parts, log, origin)
     facts = _trust_as_data(found, view) | record.as_data()
     facts |= origin.runtime_as_data() if origin else {}
@@ -152,16 +164,15 @@ async def write_result(
     if rest:
         facts |= {"unchecked": rest.as_data()}
         notes += rest.list_notes()
+    if stray := find_stray_remark(log):
+        facts |= {"not_returned": stray}
+        notes += [] if ran else [stray]  # a command that ran the job has printed the log
     if where.stdout is not None:
         write_whole(where.stdout, plaintext, secret=True)
     if output.json:
         written = None if where.stdout is None else {"out": str(where.stdout), "bytes": len(plaintext)}
-        render.say_json(
-            _result_as_data(found, view, parts, written)
-            | facts
-            | {"files": saved_as_data(saved)}
-            | client.sender_facts()
-        )
+        facts |= {"files": saved_as_data(saved)} | client.sender_facts()
+        render.say_json(_result_as_data(found, view, parts, written) | facts)
         return ended(error, parts, where, output)
     if where.stdout is not None:
         render.note_field("wrote", f"{where.stdout}, {render.file_size(len(plaintext))}")

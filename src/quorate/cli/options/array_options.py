@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import glob
 import os
 import re
 
 from quorate.errors import ContradictoryOptions, InvalidField, UnreadableFile
 from quorate.model.runs.step_array import ELEMENTS_FOLDER, ELEMENTS_MAX, StepArray
+from quorate.scripts.excluded_files import match_files
 
 
 def parse_array(seeds: str, each: str, seed: int | None) -> StepArray | None:
@@ -19,7 +19,7 @@ def parse_array(seeds: str, each: str, seed: int | None) -> StepArray | None:
         return StepArray(seeds=tuple(number for part in seeds.split(",") for number in _parse_range(part)))
     if not each:
         return None
-    names = sorted(map(os.path.relpath, filter(os.path.isfile, glob.iglob(each, recursive=True))))
+    names = sorted(map(os.path.relpath, match_files(each)))
     if not (names := [name for name in names if not name.startswith(f"{ELEMENTS_FOLDER}/")]):
         raise UnreadableFile(f"no file matches {each}", field="each", fix="pass a pattern in quotes: 'data/*.csv'")
     return StepArray(inputs=tuple(names))

@@ -321,6 +321,7 @@ class CheckedImage:
         self.status = path.stat()
         self.content = _read_inline(path) if not stamp or self.status.st_size <= INLINE_BYTES_MAX else b""
         self._stamp = stamp
+        self._has_noted_check = False
         self._folder = cache_folder() / "images" / blob_digest(stamp.encode() or self.content).hex()
         digest, settings, tree, self.processors, sizes = self.recall(f"images for {machine_name()}", _check, note)
         self.digest = Digest(bytes.fromhex(digest))
@@ -341,8 +342,7 @@ class CheckedImage:
         with lock_folder(self._folder, is_required=False):
             with contextlib.suppress(OSError, ValueError):
                 return json.loads(saved.read_bytes())
-            message = ProgressNote(f"checking the image ({file_size(self.status.st_size)}), once")
-            slow = threading.Timer(SLOW_CHECK_S, note, [message])
+            slow = threading.Timer(SLOW_CHECK_S, self._note_check, [note])
             slow.start()
             try:
                 with self.path.open("rb") if self._stamp else io.BytesIO(self.content) as stream:
@@ -357,6 +357,11 @@ class CheckedImage:
                 for old in sorted(self._folder.parent.iterdir(), key=os.path.getmtime)[:-IMAGES_KEPT]:
                     shutil.rmtree(old)
         return json.loads(answer)
+
+    def _note_check(self, note: Callable[[str], None]) -> None:
+        if not self._has_noted_check:
+            self._has_noted_check = True
+            note(ProgressNote(f"checking the image ({file_size(self.status.st_size)}), once"))
 
 
 _loaded: LRUCache[tuple[Path, str], CheckedImage] = LRUCache(2)

@@ -13,6 +13,7 @@ from quorate.client.drafting.defaults import enough_operators, select_usable_off
 from quorate.execute.kinds import kind_of
 from quorate.jobs.large_files import supports_large_results
 from quorate.model.job import JobLimits
+from quorate.model.program import CONTAINER, REPEATABLE
 from quorate.model.responses.views import OfferLine
 from quorate.model.runs.large_files import INLINE_TOTAL_BYTES_MAX
 from quorate.model.units import MIB
@@ -54,11 +55,18 @@ def with_scratch(draft: Draft, offered_bytes: int) -> Draft:
     if asked_bytes := draft.resources.storage_bytes:
         # A limit that fits into memory stays there, where it is exact.
         scratch_bytes = asked_bytes if asked_bytes > memory_bytes else 0
-    elif offered_bytes >= min(memory_bytes, AMPLE_STORAGE_BYTES):
+    elif offered_bytes >= min(memory_bytes, AMPLE_STORAGE_BYTES) and not _needs_order_of_memory(draft):
         scratch_bytes = max(offered_bytes, memory_bytes)  # never less than the files could take in memory
     else:
         scratch_bytes = 0
     return dataclasses.replace(draft, scratch_bytes=scratch_bytes if offered_bytes and draft.can_use_disk else 0)
+
+
+def _needs_order_of_memory(draft: Draft) -> bool:
+    """Return whether members vote on everything that a container without pins writes. Each disk lists a directory in an
+    order of its own, which would split votes that agree with files in memory."""
+    is_voted_whole = draft.program.profile == REPEATABLE and not draft.votes_on_files
+    return draft.program.kind == CONTAINER and is_voted_whole
 
 
 def raise_limits(draft: Draft, caps: JobLimits, memory_bytes: int, storage_bytes: int) -> Draft:
@@ -67,12 +75,12 @@ def raise_limits(draft: Draft, caps: JobLimits, memory_bytes: int, storage_bytes
         return draft
     offered = {"memory_bytes": min(memory_bytes, caps.memory_bytes)}
     if supports_large_results(draft.program, draft.elements, draft.tier):
-        offered["output_bytes"] = min(_limit_output(draft, storage_bytes), caps.output_bytes)
+        offered["output_bytes"] = min(limit_output(draft, storage_bytes), caps.output_bytes)
     raised = {name: max(offered[name], getattr(draft.limits, name)) for name in offered.keys() & draft.left_open}
     return dataclasses.replace(draft, limits=msgspec.structs.replace(draft.limits, **raised))
 
 
-def _limit_output(draft: Draft, offered_bytes: int) -> int:
+def limit_output(draft: Draft, offered_bytes: int) -> int:
     """Return the largest default output limit. Program, input and output must fit into any requested storage, so the
     output gets half of what the others leave."""
     if not draft.resources.storage_bytes:

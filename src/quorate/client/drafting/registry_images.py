@@ -136,7 +136,8 @@ def pull_image(reference: re.Match[str], request: RunRequest) -> tuple[PulledIma
     except OSError as error:
         raise world_error(error, cache, f"saving {name} in") from None
     chosen = f", for {platform}" if platform else ""
-    request.note(ImportantNote(f"the image is {image.reference}{chosen}"))
+    prefix = TRANSPORT if name.startswith(TRANSPORT) else ""  # so that the printed name can be passed again
+    request.note(ImportantNote(f"the image is {prefix}{image.reference}{chosen}"))
     if request.public and request.readers and skopeo.uses_login:
         request.note(ImportantNote("this job is public, so EVERYONE on the network can read the image without a login"))
     return image, path

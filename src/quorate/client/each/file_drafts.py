@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import glob
 import hashlib
 import os
 from collections.abc import Callable, Sequence
@@ -29,6 +28,7 @@ from quorate.model.runs.step_array import ELEMENTS_FOLDER, PLACEHOLDER
 from quorate.model.runs.workspace import NO_WORKSPACE, PACKAGES, RunFile, RunInput, path_problem
 from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import KIB
+from quorate.scripts.excluded_files import match_files
 from quorate.scripts.job_files import FoundFile, named_as, read_files
 from quorate.scripts.languages.python.starter import starter_settings
 from quorate.scripts.request import RunRequest
@@ -48,10 +48,10 @@ class EachFile(NamedTuple):
 
 
 def find_files(pattern: str, results: Path) -> list[EachFile]:
-    """Return the files that match, except those in the directory of the `results`. Raises a UserError."""
+    """Return the files that match, except earlier `results` and their unchecked files. Raises a UserError."""
     earlier = os.path.abspath(results) + "/"
     paths: set[str] = set()  # a pattern with several ** matches a file more than once
-    for path in map(os.path.abspath, filter(os.path.isfile, glob.iglob(pattern, recursive=True))):
+    for path in map(os.path.abspath, match_files(pattern)):
         if not path.startswith(earlier):
             paths.add(path)
         if len(paths) > FILES_MAX:

@@ -59,7 +59,7 @@ class FileResults:
         self.endings: dict[int, Ending] = {}
         self.saved: list[SavedFile] = []
         self.notes: list[str] = []
-        """What `--vote-on` has left unchecked, and is not in its directory."""
+        """A line for each file or log that a run has produced, but that was not returned or saved."""
         self.earlier_micro = 0
         """The cost of the results that earlier commands have produced."""
         self.removed_count = 0

@@ -20,7 +20,7 @@ from quorate.client.blocking import Quorate
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted
 from quorate.client.each.file_results import Ending, measure_results
-from quorate.client.formatting.run_endings import find_run_error
+from quorate.client.formatting.run_endings import find_run_error, find_stray_remark
 from quorate.client.functions.map_journal import JournalEntry, MapJournal
 from quorate.client.functions.map_progress import MapProgress
 from quorate.client.functions.part_window import RUNNING_MAX, Part, PartWindow, StartedPart, can_give_result
@@ -34,6 +34,7 @@ from quorate.client.results.result import Result
 from quorate.client.results.result_files import SavedFile
 from quorate.execute.kinds import kind_of
 from quorate.execute.own_files import OWN_FILES_PROTOCOL
+from quorate.files.file_formatting import printable
 from quorate.home.config import home_folder
 from quorate.model.job import ARRAY_OUTPUT_BYTES_MAX, INPUT_BYTES_MAX
 from quorate.model.runs.trap import RunStatus
@@ -327,6 +328,8 @@ class FileRuns(PartWindow[StartedFiles, OpenedRuns]):
             share_micro = (paid_micro + index) // len(elements)  # these shares add up exactly
             self._results.save(place, element, explain(element, logs[index]), started.job, share_micro)
             self.ended_calls += 1
+            if stray := find_stray_remark(element.unchecked.log if element.unchecked else logs[index]):
+                self._results.notes.append(printable(f"for {self._drafts.files[place].name}: {stray}"))
             for text in filter(None, (logs[index].decode(errors="replace").removesuffix("\n"), *notes)):
                 self._show(text)
         self._alone.update(again)

@@ -10,6 +10,7 @@ from quorate import errors
 from quorate.client.formatting.units import printable, short, size
 from quorate.files.file_formatting import some
 from quorate.model.job_parts.media_types import is_of_media
+from quorate.model.runs.output import STRAY_REMARK
 from quorate.model.runs.trap import NO_MATCH
 from quorate.model.units import DAY_MS, HOUR_MS, KIB, MIB
 
@@ -50,7 +51,8 @@ AT_AN_OLD_CAP = f"{AT_THE_CAP}; a script can have more with --here, or on a newl
 AT_THE_END_OF_WEBASSEMBLY = "WebAssembly allows no more: run a script with --runtime native, or do the work in parts"
 NEEDS_THIS_RELEASE = ", for which the providers need a newer Quorate than 0.3.0; or run it with --here"
 NEEDS_NEW_CONTAINERS = ", for which the providers need Quorate 0.7.0 or later; or run it with --here"
-_STRAY_FILES = re.compile(rb"(?m)^not returned, because only the working directory is: .*\n\Z")
+_STRAY_FILES = re.compile(rb"(?m)^%s.*\n\Z" % re.escape(STRAY_REMARK))
+STRAY_REMARK_BYTES_MAX = 8 * KIB
 BYTE_OPTIONS = {"memory_bytes": ("--memory-mib", MIB, MORE_MEMORY), "output_bytes": ("--output-kib", KIB, MORE)}
 
 
@@ -128,6 +130,8 @@ def program_error(
         ended += f", which stands for the signal {name}"
     message, fix = limit_reached(view, caps, outcome, is_native) or _from_log(f"ended with {ended}", log, is_native)
     fix = fix or usual_fix
+    if getattr(view, "votes_on_files", False) and log.strip():  # the reason and the fix may quote the log
+        message += " (its log is one provider's, and unchecked)"
     if not fix and view.job and log.strip():
         fix = f"read the log with quorate logs {short(view.job)}"
     return with_price(errors.JobFailed(f"the program {message}", field="job", fix=fix), view)
@@ -161,6 +165,12 @@ def _from_log(ended: str, log: bytes, is_native: bool) -> tuple[str, str]:
         elif _ERROR_OF_PYTHON_2_CODE.search(last):
             fix = f"if the script is for Python 2, {PYTHON_2_FIX}"
     return f"{ended}: {reason}" if reason else ended, fix
+
+
+def find_stray_remark(log: bytes) -> str:
+    """Return the last line of a container's log if it names files outside the working directory, or else ""."""
+    found = _STRAY_FILES.search(log[-STRAY_REMARK_BYTES_MAX:])
+    return printable(found[0].decode(errors="replace").rstrip()) if found else ""
 
 
 def limit_reached(view: RunTerms, caps: JobLimits, outcome: str, is_native: bool = False) -> tuple[str, str] | None:
@@ -272,10 +282,7 @@ def find_run_error(
     if first.unmatched:
         return with_price(_no_match_error(first), view)
     if len(parts) == 1:
-        error = program_error(view, caps, first.status, first.exit_code, log, is_native=is_native)
-        if first.unchecked and first.unchecked.provider and log.strip():  # the reason and the fix may quote the log
-            error.message += " (its log is one provider's, and unchecked)"
-        return error
+        return program_error(view, caps, first.status, first.exit_code, log, is_native=is_native)
     assert first.error is not None
     message = f"{len(bad)} of {len(parts)} elements failed: {first.error.message}"
     _, fix = limit_reached(view, caps, first.status, is_native) or ("", "add --json to see how each of them ended")

@@ -10,6 +10,7 @@ import msgspec
 
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import FUEL, MEMORY_BYTES
+from quorate.client.drafting.offered_limits import limit_output
 from quorate.client.local.local_result_folder import remove_leftovers
 from quorate.execute.engine import ENDLESS_MS, FUEL_MAX, LARGE_OUTPUT_BYTES_MAX
 from quorate.execute.kinds import is_large_container, kind_of
@@ -61,8 +62,8 @@ def with_machine_limits(draft: Draft, destination: Path | None = None) -> Draft:
     if draft.elements > 1:
         del raised["output_bytes"]  # the default is already a share of what all elements may return
         raised["fuel"] = max(FUEL, raised["fuel"] // draft.elements)
-    if draft.resources.storage_bytes:
-        raised.pop("output_bytes", None)  # the default must keep fitting the storage that the user set
+    elif draft.resources.storage_bytes:
+        raised["output_bytes"] = max(draft.limits.output_bytes, limit_output(draft, raised["output_bytes"]))
     limits = msgspec.structs.replace(draft.limits, **{name: raised[name] for name in raised.keys() & draft.left_open})
     timeouts = draft.timeouts
     if timeouts.run_ms == draft.limits.run_ms:  # otherwise the user set a time for the whole array

@@ -53,7 +53,7 @@ FAILED_CHECKS_MAX = 3
 SETTLED_WITHIN_S = 60
 COPIED_FIELDS = (
     *("program", "elements", "arguments", "input_media", "output_media", "limits", "resources", "data"),
-    *("budget_micro", "timeouts", "regions", "demands", "started_ms", "labels", "votes_on_files"),
+    *("budget_micro", "timeouts", "regions", "demands", "started_ms", "labels", "votes_on_files", "scratch_bytes"),
 )
 """The fields that the reference run copies from the original job."""
 

@@ -65,7 +65,7 @@ class ContainerKind(ProgramKind):
         has_unreadable_data = not self.allows_large(core.program) and len(core.data) > self.is_revised(core.program)
         for field, is_set, reason, fix in (
             ("without", withheld, f"cannot be denied {', '.join(withheld)}", "omit this option"),
-            ("data", has_unreadable_data, "with this entry cannot read data sets", "use the entry with the flag v3"),
+            ("data", has_unreadable_data, "of this version cannot read data sets", "use providers of release 0.7.0"),
             ("array", core.is_array, "runs once in a job", "submit one job for each input"),
             ("dependencies", core.program.dependencies, "cannot link dependencies", "omit the dependencies"),
             ("tier", core.program.wasm_tier != "none", "has no WebAssembly tier", "omit this option"),

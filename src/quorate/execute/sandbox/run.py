@@ -129,7 +129,7 @@ def run(order: RunCommand, report: Callable[[JailProgress], None], descriptors: 
             raise
         return _end_without_space(order.command)
     if order.command.needs_disk and not scratch.is_on_disk():
-        return Execution(status=RunStatus.DISK_FULL)
+        return Execution(status=RunStatus.SCRATCH_LIMIT)
     observer = Observer(order.command) if order.command.is_observed else None
     jail = _Jail(order)
     jail.watch(report, observer)
@@ -157,7 +157,7 @@ def _end_without_space(command: JailCommand) -> Execution:
     """Return the end of a run whose files did not fit. Raises WorldError if the local user's own disk is full."""
     limits = command.limits
     if command.needs_disk:
-        return Execution(status=RunStatus.DISK_FULL)
+        return Execution(status=RunStatus.SCRATCH_LIMIT)
     if scratch.is_on_disk():
         raise build_disk_full_error()
     is_disk_lower = 0 < limits.disk_bytes < limits.memory_bytes
@@ -409,7 +409,7 @@ class _Jail:
     def _find_disk_limit(self) -> RunStatus | None:
         if not (self._disk and self._disk.is_exceeded):
             return None
-        return RunStatus.DISK_FULL if self._command.needs_disk else RunStatus.DISK_LIMIT
+        return RunStatus.SCRATCH_LIMIT if self._command.needs_disk else RunStatus.DISK_LIMIT
 
     def _find_exceeded_limit(self) -> RunStatus | None:
         if self.usage.memory_bytes > self._limits.memory_bytes:

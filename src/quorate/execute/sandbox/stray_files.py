@@ -11,9 +11,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from quorate.execute.sandbox.command import JailCommand
+from quorate.model.runs.output import STRAY_REMARK
 from quorate.model.units import KIB
 
-REMARK = b"not returned, because only the working directory is: "
 NAMES_MAX = 6
 NAME_LENGTH_MAX = 80
 DEPTH_MAX = 8
@@ -44,7 +44,7 @@ def describe_stray_files(command: JailCommand, changes: Path, image: Path) -> by
         if len(found) > NAMES_MAX:
             found = {(*names[:depth], "*") if len(names) > depth else names for names in found}
     shown = [ascii(path[:NAME_LENGTH_MAX]) for path in sorted(map(_join, found))[:NAMES_MAX]]
-    return REMARK + (", ".join(shown) + (" and more" if len(found) > NAMES_MAX else "") + "\n").encode()
+    return STRAY_REMARK + (", ".join(shown) + (" and more" if len(found) > NAMES_MAX else "") + "\n").encode()
 
 
 def _join(names: _Names) -> str:

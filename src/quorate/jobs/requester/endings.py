@@ -252,7 +252,7 @@ def reject(state: JobState, now: Millis) -> JobStep:
     if vouchers.may_move(state):
         return vouchers.move_to_another_provider(state, now)
     statuses = {slot.opening.body.vote.status for slot in _list_all_slots(state) if slot.opening}
-    if state.value.core.scratch_bytes and RunStatus.DISK_FULL in statuses:
+    if state.value.core.scratch_bytes and RunStatus.SCRATCH_LIMIT in statuses:
         return _end_as_rejected(state, _describe_full_disk(state), now)
     reason = NO_PROOF if method_of(state.terms.proof).is_proved else NO_QUORUM
     return _end_as_rejected(
@@ -377,7 +377,7 @@ def fail_with_status(state: JobState, status: str, now: Millis) -> JobStep:
     if status == RunStatus.CPU_SHARE:
         cores = state.value.core.resources.cpu_cores
         detail += f" within its CPU share (cpu_share): --cpu-cores {cores}, or less under a provider's profile"
-    if status == RunStatus.DISK_FULL:
+    if status == RunStatus.SCRATCH_LIMIT:
         detail = _describe_full_disk(state)
     if status == RunStatus.COMPILE_CLOCK:
         detail = "preparing the program took longer than providers allow for its size"

@@ -13,6 +13,8 @@ from quorate.model.runs.workspace import FILES_MAX, RunFiles, VoteOn
 from quorate.model.serialization.codec import Part, Value
 from quorate.model.units import MIB, Word
 
+STRAY_REMARK = b"not returned, because only the working directory is: "
+"""Begins the last line of a container's log if the run has written files outside its working directory."""
 ExitCode = Annotated[int, msgspec.Meta(ge=-(1 << 31), lt=1 << 32)]
 """The exit code of a guest: any 32 bits, read as a signed or unsigned number."""
 

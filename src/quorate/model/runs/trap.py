@@ -48,7 +48,7 @@ class RunStatus(StrEnum):
     WORKER_DEATH = "worker_death"
     CANCELLED = "cancelled"
     SESSION_FAILED = "session_failed"  # the members' joint computation on secret shares failed
-    DISK_FULL = "disk_full"
+    SCRATCH_LIMIT = "scratch_limit"
     """The run's files on disk exceeded the job's `scratch_bytes`, or the provider's free space. It is no vote, because
     file systems count differently, and a poll can see a brief peak at one provider and miss it at another."""
 
@@ -64,7 +64,7 @@ FAILURES = frozenset(
         RunStatus.WORKER_DEATH,
         RunStatus.CANCELLED,
         RunStatus.SESSION_FAILED,
-        RunStatus.DISK_FULL,
+        RunStatus.SCRATCH_LIMIT,
     }
 )
 VOTABLE = frozenset(RunStatus) - FAILURES
