@@ -85,7 +85,8 @@ def prepare_plain_run(layer: bytes) -> tuple[str, ...]:
         Path("root", name).mkdir(parents=True)
     run("tar", "-xf", "layer.tar", "-C", "root")
     mounts = "--ro-bind root / --bind work /work --proc /proc --dev /dev --tmpfs /tmp --chdir /work"
-    return ("bwrap", "--unshare-all", "--clearenv", "--setenv", "PATH", "/bin", *mounts.split())
+    # Without --as-pid-1, bubblewrap does not wait for its child, and the program's CPU time would not be counted.
+    return ("bwrap", "--unshare-all", "--as-pid-1", "--clearenv", "--setenv", "PATH", "/bin", *mounts.split())
 
 
 def measure_workload() -> Figure:
