@@ -20,7 +20,6 @@ from quorate.model.job_parts.model_split import SplitTerms
 from quorate.model.job_parts.resources import PLAIN, Resources
 from quorate.model.program import DEPENDENCIES_MAX, Program
 from quorate.model.protocols import Since
-from quorate.model.runs.vote_patterns import NAMED_VOTE_PROTOCOL
 from quorate.model.serialization.codec import Part, Value
 from quorate.model.units import (
     LOG_BYTES_MAX,
@@ -167,7 +166,7 @@ class JobCore(Value, frozen=True, tag="job_core"):
     nonce: Bytes32
     sealed_modules: Annotated[tuple[Hash, ...], msgspec.Meta(max_length=1 + DEPENDENCIES_MAX), Since(12)] = ()
     scratch_bytes: Annotated[Count, Since(14)] = 0
-    votes_on_files: Annotated[bool, Since(NAMED_VOTE_PROTOCOL)] = False
+    votes_on_files: Annotated[bool, Since(14)] = False
 
     def __post_init__(self) -> None:
         """A media type is empty, or `type/subtype` in lower case. `privacy` is a sorted set. A private job has
