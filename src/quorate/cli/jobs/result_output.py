@@ -191,12 +191,6 @@ async def write_result(
     return ended(error, parts, where, output)
 
 
-def _refuse_out_for_shares(where: Destination) -> None:
-    if where.folder or where.stdout:
-        message = "a job on secret shares creates no files, so --out has nothing to save"
-        raise errors.ContradictoryOptions(message, field="out", fix="omit --out, and add > FILE to save the result")
-
-
 def _print_summary(
     found: Result, view: JobView, saved: list[SavedFile], rest: SavedUnchecked | None, *, ran: bool, has_failed: bool
 ) -> None:

@@ -83,7 +83,7 @@ async def explain_split(receipt: Receipt, keys: JobKeys | None, fetch: FetchBlob
     runs = [voted.elements[0] for voted in opened.values()]
     equal, differing = compare_files([hash_files(run) for run in runs])
     names = some([name[-PATH_CHARACTERS:] for name in differing])
-    is_named = len(differing) == 1 and f" {names}" in found.said
+    is_named = len(differing) == 1 and names in found.said
     cause = found.said + (f"; the files that differ: {names}" if differing and not is_named else "")
     ends_alike = len({(run.status, run.exit_code, run.record) for run in runs}) == 1
     if ends_alike and kind_of(core.program).allows_named_votes and (patterns := suggest_patterns(equal, differing)):
