@@ -269,6 +269,8 @@ class Execution(msgspec.Struct, frozen=True, kw_only=True):
     observation: Observation | None = None
     has_repeats: bool = False
     """Whether a crashed run was repeated to measure the fuel to bill. The times include the repeats."""
+    incomplete_patterns: tuple[str, ...] = ()
+    """The patterns of the job's `vote_on` that name something which a result cannot contain, such as a link."""
 
 
 class Tail(NamedTuple):

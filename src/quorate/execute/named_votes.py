@@ -34,7 +34,8 @@ _Content = bytes | LargeFile
 
 class DividedExecution(Execution, frozen=True, kw_only=True):
     """A run of which only named files are voted on. Its `files` are those, and its `output` and `log` are empty.
-    `unmatched` has the patterns for which a run that would have succeeded has left no file."""
+    `unmatched` has the patterns for which a run that would have succeeded has left no file, or one that a result
+    cannot contain."""
 
     vote_on: tuple[str, ...]
     unmatched: tuple[str, ...]
@@ -51,7 +52,7 @@ def divide_execution(execution: Execution, vote_on: tuple[str, ...], folder: str
     patterns = VotePatterns(vote_on)
     matching = {path: patterns.list_matching(name_of(path)) for path in contents}
     voted = _arrange_voted({path: contents[path] for path in contents if matching[path]}, record, folder)
-    matched = {pattern for found in matching.values() for pattern in found}
+    matched = {pattern for found in matching.values() for pattern in found} - set(execution.incomplete_patterns)
     has_succeeded = execution.status == RunStatus.SUCCESS
     unmatched = tuple(pattern for pattern in vote_on if has_succeeded and pattern not in matched)
     rest = {path: contents[path] for path in contents if not matching[path]}

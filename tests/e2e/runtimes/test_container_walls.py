@@ -11,6 +11,7 @@ import tempfile
 import uuid
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import NamedTuple
 
 import msgspec
@@ -18,6 +19,8 @@ import pytest
 from tests.support.programs.images import busybox_image, entry, layer, processes_with, require_containers
 from tests.support.repository import ROOT
 
+from quorate.client.formatting.run_endings import find_run_error
+from quorate.client.local.local_run import describe_execution
 from quorate.crypto.digests import blob_digest
 from quorate.errors import InvalidField, QuotaReached, TooLarge
 from quorate.execute import landlock
@@ -26,12 +29,14 @@ from quorate.execute.containers.engine import Containers, diagnose_containers
 from quorate.execute.containers.packing import oci_archive
 from quorate.execute.containers.task import IMAGE_PATH, ContainerTask, LargeImage, container_entry
 from quorate.execute.engine import Execution, Limits
+from quorate.execute.named_votes import divide_execution
 from quorate.execute.packages.cache import LIMIT_VARIABLE
 from quorate.execute.sandbox.command import LAYERS, PROCESSES_MAX
 from quorate.execute.sandbox.selftest import probe_isolation
 from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.execute.worker_jail import machine_name
 from quorate.model.job_parts.dataset import BLOCK_BYTES, DataFile, DataSet, chunk_count
+from quorate.model.network import LIMITS_MAX
 from quorate.model.program import REPEATABLE
 from quorate.model.runs.large_files import LocalFile
 from quorate.model.runs.output import STRAY_REMARK
@@ -100,6 +105,27 @@ def test_no_link_or_pipe_is_followed_to_a_result(jail: Machine) -> None:
     done = jail.run("ln -s /etc/passwd a; ln -s /etc b; mkfifo c; : > $'\\xff'; mkdir d; echo > d/e; chmod 0 d/e d")
     assert done.files == (RunFile("d/e", b"\n"),)
     assert b"left out of the result: 4 links" in done.log
+
+
+@pytest.mark.parametrize(
+    ("version", "changes", "names"), [(2, {}, b""), (3, {"profile": REPEATABLE}, b""), (3, {}, b"left out: link\n")]
+)
+def test_only_a_new_log_without_a_vote_names_what_was_left_out(
+    machine: Machine, version: int, changes: dict[str, str], names: bytes
+) -> None:
+    task = msgspec.structs.replace(machine._replace(version=version).task("ln -s /tmp/b link"), **changes)
+    done = machine.runner.run(machine.containers.run(task))
+    assert done.log == b"left out of the result: 1 links, pipes, or names that a result cannot have\n" + names
+
+
+def test_a_vote_on_files_fails_if_a_pattern_names_what_was_left_out(writable: Machine) -> None:
+    task = writable.task("mkdir out tmp; : > out/a.bam; : > tmp/c.bam; ln -s /tmp/b out/b.bam; ln -s /tmp/b other")
+    vote_on = ("out/*.bam", "out/a.bam", "tmp/*.bam")
+    task = msgspec.structs.replace(task, workspace=msgspec.structs.replace(task.workspace, vote_on=vote_on))
+    divided = divide_execution(writable.runner.run(writable.containers.run(task)), vote_on, "")
+    assert (divided.status, divided.unmatched) == ("aborted", ("out/*.bam", "tmp/*.bam"))
+    error = find_run_error(SimpleNamespace(), LIMITS_MAX, describe_execution(divided, 1, None).elements, b"", None)
+    assert "a result cannot contain: out/b.bam, tmp; fix: copy the file" in str(error)
 
 
 def test_every_way_out_is_closed(jail: Machine) -> None:

@@ -32,7 +32,7 @@ CASES = {
         {"memory_bytes": 64 * MIB},
         "fix: pass --memory-mib 128",
     ),
-    "files in memory": (FILLS, {"memory_bytes": 64 * MIB}, "files included; fix: pass --memory-mib 128"),
+    "files in memory": (FILLS, {"memory_bytes": 64 * MIB}, "kept in memory; fix: pass --memory-mib 128"),
     "disk": (FILLS, {"disk_bytes": MIB}, "fix: increase --storage-mib"),
     "entries": ("for name in range(99_999): os.mkdir(f'/tmp/{name}')", {}, "80000 files and folders; fix: remove"),
     "socket": ("socket.socket()", {}, "no network; fix: download"),

@@ -1,6 +1,7 @@
 """The files of a job with `scratch_bytes` are on the provider's disk, where a watch limits them."""
 
 import asyncio
+import shutil
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -66,6 +67,14 @@ def test_a_run_above_its_limit_fails_without_a_result(script, folder):
     done = run_script(script, folder, scratch_bytes=8 * MIB, run_ms=120_000)
     assert (done.status, done.files) == ("scratch_limit", ())
     assert list(folder.iterdir()) == []
+
+
+def test_the_copy_of_a_sparse_result_leaves_the_reserve_free(folder):
+    script = "import os\nopen('a', 'wb').truncate(2**31)\nos.link('a', 'b')"
+    reserve_bytes = shutil.disk_usage(folder).free - 1024 * MIB
+    done = run_script(script, folder, scratch_bytes=8 * MIB, output_bytes=2**33, reserve_bytes=reserve_bytes)
+    assert (done.status, done.files) == ("scratch_limit", ())
+    assert {path.name: path.stat().st_size for path in folder.iterdir()} == {"a": 0}, "the copy stops before it writes"
 
 
 def test_one_call_cannot_allocate_the_disk(folder):

@@ -14,7 +14,10 @@ from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import QUORUM, AskedLimits
 from quorate.client.drafting.offered_limits import raise_to_offers
 from quorate.client.formatting.run_endings import limit_reached
+from quorate.client.local import machine_limits
+from quorate.client.local.local_run import core_here
 from quorate.client.submission.large_jobs import add_sealing_time
+from quorate.errors import ContradictoryOptions
 from quorate.execute.kinds import kind_of
 from quorate.execute.native.editions import NEWEST_EDITION
 from quorate.execute.native.program import NO_PACKAGES, NO_WHEELS, native_program
@@ -23,6 +26,7 @@ from quorate.model.job import JobLimits
 from quorate.model.job_parts.resources import build_resources
 from quorate.model.network import LIMITS_MAX, NEW_NETWORK_LIMITS
 from quorate.model.responses.views import OfferLine
+from quorate.model.runs.workspace import RUN_INPUT
 from quorate.model.units import HOUR_MS, MIB
 
 GIB = 1024 * MIB
@@ -135,3 +139,29 @@ def test_a_vote_on_all_that_an_unpinned_container_writes_keeps_its_files_in_memo
     program = msgspec.structs.replace(script().program, kind="container", profile="repeatable", entry="amd64 v3")
     draft = script(program=program, votes_on_files=votes_on_files)
     assert fit_disks(draft, (32,) * 4).scratch_bytes == scratch_gib * GIB
+
+
+@pytest.mark.parametrize(("kind", "names_count"), [("container", True), ("native", True), ("wasm", False)])
+def test_the_output_limit_of_a_jail_names_the_number_of_files(kind: str, names_count: bool) -> None:
+    view = SimpleNamespace(
+        job="ab", kind=kind, memory_bytes_max=GIB, output_bytes_max=GIB, fuel_max=1, run_ms_max=HOUR_MS
+    )
+    message, _ = limit_reached(view, NEW_NETWORK_LIMITS, "output_limit")  # type: ignore[arg-type, misc]
+    assert ("more than 20,000 files" in message) == names_count
+
+
+def test_requested_storage_gives_the_same_output_limit_here_as_on_a_network(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(machine_limits, "measure_free_bytes", lambda destination: 32 * GIB)
+    monkeypatch.setattr(machine_limits, "remove_leftovers", lambda destination: None)
+    draft = script(resources=build_resources({"storage_bytes": 6 * GIB}), input_media=RUN_INPUT)
+    output_bytes = machine_limits.with_machine_limits(draft).limits.output_bytes
+    assert 2 * GIB < output_bytes == fit_disks(draft, (32,) * 4).limits.output_bytes < 3 * GIB
+
+
+def test_only_a_single_run_in_a_jail_can_vote_on_files() -> None:
+    native = core_here(script(votes_on_files=True, limits=AskedLimits(output_bytes=MIB).filled(1).exact()))
+    kind_of(native.program).require_vote_scope(native)
+    module = core_here(Job.builder().wasm(guests.ANSWER).public_input(b"").build())
+    for core in (msgspec.structs.replace(module, votes_on_files=True), msgspec.structs.replace(native, elements=2)):
+        with pytest.raises(ContradictoryOptions, match="only a single run"):
+            kind_of(core.program).require_vote_scope(core)

@@ -63,6 +63,12 @@ def test_a_copy_keeps_labels_and_data_sets(original: OriginalJob) -> None:
     assert (copy.labels, copy.data) == (labels, ("a use",))
 
 
+def test_a_copy_keeps_the_scope_of_the_vote_and_the_files_on_disk(original: OriginalJob) -> None:
+    core = msgspec.structs.replace(original.core, votes_on_files=True, scratch_bytes=2**30)
+    copy = copy_of(replace(original, core=core), CopyChanges())
+    assert (copy.votes_on_files, copy.scratch_bytes) == (True, 2**30)
+
+
 def test_other_code_is_refused_with_a_path_that_would_change(original: OriginalJob) -> None:
     with pytest.raises(InvalidField, match="can change code only"):
         copy_of(original, CopyChanges(files={"sum.py": b"1", "year=2020.csv": b""}))

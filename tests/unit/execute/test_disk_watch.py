@@ -5,7 +5,8 @@ import os
 import pytest
 
 from quorate.execute.sandbox import disk_tree, disk_watch
-from quorate.execute.sandbox.disk_watch import DEPTH_MAX, ENTRIES_PER_POLL, ENTRY_BYTES_MIN, DiskWatch
+from quorate.execute.sandbox.disk_watch import ENTRIES_PER_POLL, ENTRY_BYTES_MIN, DiskWatch
+from quorate.model.runs.workspace import SCRATCH_DEPTH_MAX
 from quorate.model.units import MIB
 
 
@@ -47,7 +48,7 @@ def test_a_poll_measures_only_a_part_of_many_files(tmp_path, monkeypatch):
     watch = DiskWatch(tmp_path, 100 * MIB, 0)
     watch.poll()
     assert watch.peak_bytes == ENTRIES_PER_POLL * ENTRY_BYTES_MIN
-    monkeypatch.setattr(disk_watch, "ENTRIES_MAX", count)
+    monkeypatch.setattr(disk_watch, "SCRATCH_ENTRIES_MAX", count)
     assert not measure(tmp_path).is_exceeded
     (tmp_path / "one more").touch()
     assert measure(tmp_path).is_exceeded
@@ -55,7 +56,7 @@ def test_a_poll_measures_only_a_part_of_many_files(tmp_path, monkeypatch):
 
 def test_a_deep_tree_stops_the_run_and_is_removed(tmp_path):
     path = tmp_path
-    for _ in range(DEPTH_MAX):
+    for _ in range(SCRATCH_DEPTH_MAX):
         path /= "d"
         path.mkdir()
     descriptors = len(os.listdir("/proc/self/fd"))

@@ -19,12 +19,13 @@ from quorate.errors import InvalidField
 from quorate.execute.containers import roots
 from quorate.execute.containers.archive import read_image
 from quorate.execute.containers.packing import oci_archive
-from quorate.execute.containers.roots import ImageRoots, delete_roots, measure_roots
+from quorate.execute.containers.roots import INPUTS_FOLDER, ImageRoots, delete_roots, measure_roots
 from quorate.execute.containers.task import ContainerTask, LargeImage, container_entry
 from quorate.execute.containers.unpack import unpack
 from quorate.execute.packages import cache
 from quorate.execute.sandbox.messages import ImageUnpacked, UnpackImage
 from quorate.execute.sandbox.supervisors import JailSupervisors
+from quorate.files.shared_folders import mark_of_machine
 from quorate.home.paths import CONTAINERS_FOLDER
 from quorate.model.job_parts.dataset import BLOCK_BYTES, DataFile, DataSet
 from quorate.model.runs.workspace import NO_WORKSPACE
@@ -201,3 +202,11 @@ def test_stopping_names_the_kept_images(
     delete_roots(folder)
     assert measure_roots(folder) == 0
     assert os.listdir(folder / "roots") == []
+
+
+def test_deleting_the_roots_deletes_the_inputs_that_a_killed_provider_has_left(tmp_path: Path) -> None:
+    left = tmp_path / "roots" / INPUTS_FOLDER / f"{mark_of_machine(tmp_path)}left"
+    left.mkdir(parents=True)
+    (left / "patients.csv").write_text("decrypted")
+    delete_roots(tmp_path)
+    assert not left.exists()

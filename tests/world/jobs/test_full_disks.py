@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 from msgspec.structs import replace
+from tests.world.jobs.test_named_votes import timed, voting_on
 from tests.world.jobs.test_split_votes import INPUT, draft_in, only_job, paid, play_scripts
 from tests.world.simulation import genesis
 from tests.world.simulation.guests import output
@@ -15,14 +16,14 @@ from quorate.errors import JobFailed, JobRejected
 from quorate.execute.native.editions import NEWEST_EDITION
 from quorate.execute.native.program import NO_PACKAGES, native_program
 from quorate.model.program import NATIVE_DISK
-from quorate.model.units import MIB
+from quorate.model.units import MIB, JobId
 
 pytestmark = pytest.mark.slow
 
 SCRIPT, LOCK = native_program(NO_PACKAGES, edition=NEWEST_EDITION)
 
 
-def play_disks(story: Any, full: range, providers: int, without_disk: int = 0) -> World:
+def play_disks(story: Any, full: range, providers: int, without_disk: int = 0, **usual: Any) -> World:
     """The runs of the providers with the numbers `full` exceed the limit. The last `without_disk` offer no disk."""
 
     def offers(number: int, offer: Any) -> Any:
@@ -30,7 +31,7 @@ def play_disks(story: Any, full: range, providers: int, without_disk: int = 0) -
         return replace(offer, capabilities=(*offer.capabilities, *SCRIPT.capabilities, *disk))
 
     def differs(number: int) -> dict[str, Any]:
-        return {"status": "scratch_limit", "output": b""} if number in full else {}
+        return {"status": "scratch_limit", "output": b""} if number in full else usual
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(genesis, "LIMITS", replace(genesis.LIMITS, output_bytes=65 * MIB))
@@ -54,7 +55,7 @@ def test_a_provider_that_alone_sees_the_limit_does_not_dissent_and_one_without_a
 
 def test_a_job_above_its_limit_ends_after_one_round_and_names_the_option() -> None:
     async def story(world: World) -> None:
-        with pytest.raises(JobFailed, match=r"limit of 100 MiB.*--storage-mib"):
+        with pytest.raises(JobFailed, match=r"limit of 100 MiB, 262,144 files .* 200 levels.*--storage-mib"):
             await run_on_disk(world)
 
     world = play_disks(story, range(8), providers=8)
@@ -70,3 +71,17 @@ def test_a_provider_that_alone_misses_the_limit_is_not_outvoted() -> None:
     world = play_disks(story, range(3), providers=4)
     assert not only_job(world).verdict.accepted
     assert paid(world).total() == 4
+
+
+def test_a_spot_check_repeats_a_job_with_its_disk_and_the_scope_of_its_vote() -> None:
+    async def story(world: World) -> None:
+        limits = replace(draft_in(world).limits, output_bytes=65 * MIB)
+        changes = {"limits": limits, "scratch_bytes": 100 * MIB} | voting_on("out")
+        job = await world.submit(draft_in(world, program=SCRIPT, module=LOCK, **changes))
+        await world.customers[0].wait(job)
+        checks = world.customers[0]._spot
+        job_id = JobId(bytes.fromhex(job))
+        draft = await checks._draft_of(job_id, await checks._job(job_id))
+        assert (draft.votes_on_files, draft.scratch_bytes) == (True, 100 * MIB)
+
+    play_disks(story, range(0), providers=4, **timed(0))

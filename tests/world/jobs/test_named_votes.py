@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -12,9 +14,13 @@ from tests.world.jobs.test_split_votes import IMAGE, SCRIPT, draft_in, paid, pla
 from tests.world.simulation.guests import NAMED_FILE_CONTENT
 from tests.world.simulation.world import World
 
+from quorate.cli.jobs import logs
+from quorate.cli.jobs.live_log import LiveLog
+from quorate.cli.options.global_options import OutputOptions
 from quorate.client.formatting.run_endings import find_run_error
 from quorate.client.results.result import Result
 from quorate.client.results.unchecked_saving import keep_unchecked
+from quorate.dashboard.pages import job as job_page
 from quorate.errors import InvalidField, JobError, OtherVersion
 from quorate.model.runs.output import UncheckedOutput
 from quorate.model.runs.workspace import NO_WORKSPACE, RunFile, RunInput
@@ -72,6 +78,21 @@ def test_members_agree_on_the_named_files_and_one_of_them_supplies_the_rest(chan
             check_result(receipt, result.canonical())
 
     assert paid(play_job(examine, **changes)) == {"price": 4}
+
+
+def test_the_final_log_line_and_the_downloads_are_marked_as_unchecked(capfd: pytest.CaptureFixture[str]) -> None:
+    async def examine(world: World, result: Result) -> None:
+        client = world.customers[0]
+        view = await client.wait_settled(result.job)
+        await logs._print_agreed(client, view, LiveLog((), print), OutputOptions(json=True))
+        assert json.loads(capfd.readouterr().out)["agreed"] is False
+        request: Any = SimpleNamespace(client=client, text=lambda name: result.job, texts=lambda name: [])
+        assert (await job_page.save_log(request)).name.startswith("unchecked-log-")
+        assert (await job_page.save_result(request)).name.startswith("unchecked-result-")
+        request.texts = lambda name: ["out/answer.txt"]
+        assert (await job_page.save_result(request)).name == "answer.txt"
+
+    play_job(examine)
 
 
 def test_a_member_that_lies_about_a_named_file_is_outvoted_and_supplies_nothing() -> None:

@@ -10,8 +10,9 @@ from quorate import errors
 from quorate.client.formatting.units import printable, short, size
 from quorate.files.file_formatting import some
 from quorate.model.job_parts.media_types import is_of_media
-from quorate.model.runs.output import STRAY_REMARK
+from quorate.model.runs.output import INCOMPLETE_REMARK, STRAY_REMARK
 from quorate.model.runs.trap import NO_MATCH
+from quorate.model.runs.workspace import FILES_MAX, RESERVED_NAMES
 from quorate.model.units import DAY_MS, HOUR_MS, KIB, MIB
 
 if TYPE_CHECKING:
@@ -52,6 +53,7 @@ AT_THE_END_OF_WEBASSEMBLY = "WebAssembly allows no more: run a script with --run
 NEEDS_THIS_RELEASE = ", for which the providers need a newer Quorate than 0.3.0; or run it with --here"
 NEEDS_NEW_CONTAINERS = ", for which the providers need Quorate 0.7.0 or later; or run it with --here"
 _STRAY_FILES = re.compile(rb"(?m)^%s.*\n\Z" % re.escape(STRAY_REMARK))
+_INCOMPLETE = re.compile(rb"(?m)^%s(.*)$" % re.escape(INCOMPLETE_REMARK))
 STRAY_REMARK_BYTES_MAX = 8 * KIB
 BYTE_OPTIONS = {"memory_bytes": ("--memory-mib", MIB, MORE_MEMORY), "output_bytes": ("--output-kib", KIB, MORE)}
 
@@ -123,7 +125,8 @@ def program_error(
     """Return the error for a program that failed. `outcome` is one of the names in `quorate.model.runs.trap`."""
     if outcome == NO_MATCH:
         fix = f"see what it wrote with quorate result {short(view.job)}"
-        return with_price(errors.JobFailed("no new or changed file matches a pattern", field="vote-on", fix=fix), view)
+        message = "a pattern matches no new or changed file, or one that cannot be returned"
+        return with_price(errors.JobFailed(message, field="vote-on", fix=fix), view)
     ended = f"exit code {exit_code}" if exit_code else outcome.replace("_", " ")
     name, usual_fix = SIGNALS.get(exit_code - 128, ("", ""))
     if name:
@@ -175,18 +178,22 @@ def find_stray_remark(log: bytes) -> str:
 
 def limit_reached(view: RunTerms, caps: JobLimits, outcome: str, is_native: bool = False) -> tuple[str, str] | None:
     """Return a message and a fix within `caps` if `outcome` means that a limit was reached, or else None."""
+    from quorate.model.program import CONTAINER, NATIVE, PINNED_CONTAINER
+
     if is_native and outcome == "out_of_fuel":
         return "used up its processor time", f"{more_time(view)}, or a higher --budget"
     memory, output = view.memory_bytes_max, view.output_bytes_max
+    is_jailed = is_native or view.kind in (NATIVE, CONTAINER, PINNED_CONTAINER)
+    too_many = f", or more than {FILES_MAX:,} files (pack so many into an archive)" if is_jailed else ""
     return {
         "out_of_fuel": (f"used up its instruction limit of {view.fuel_max:,}", _more_fuel(view, caps)),
         "memory_limit": (
-            f"needed more than its {size(memory)} of memory, files included",
+            f"needed more than its {size(memory)} of memory, including any files kept in memory",
             _more_bytes(view, caps, "memory_bytes", is_native),
         ),
         "disk_limit": ("wrote more files than fit into the storage that its job asked for", "increase --storage-mib"),
         "output_limit": (
-            f"wrote more than its {size(output)} of output and files",
+            f"wrote more than its {size(output)} of output and files{too_many}",
             _more_bytes(view, caps, "output_bytes", is_native),
         ),
     }.get(outcome)
@@ -258,6 +265,13 @@ def _brief(number: int) -> str:
 
 
 def _no_match_error(run: Element) -> errors.JobFailed:
+    if run.unchecked and (left_out := _INCOMPLETE.findall(run.unchecked.log)):
+        names = printable(left_out[-1].decode(errors="replace"))[:REASON_MAX].replace(";", ",")
+        source = ", as one provider reports" if run.unchecked.provider else ""
+        message = f"a pattern names a link, a pipe or a path that a result cannot contain{source}: {names}"
+        reserved = ", ".join(f"{name}/" for name in RESERVED_NAMES)
+        fix = f"copy the file instead of linking it, and keep results out of {reserved}; or narrow the pattern"
+        return errors.JobFailed(message, field="vote-on", fix=fix)
     others = [*run.unchecked.files, *run.unchecked.omitted] if run.unchecked else []
     message = f"no new or changed file matches {some([repr(pattern) for pattern in run.unmatched])}"
     if others:

@@ -55,7 +55,7 @@ class Element:
     read when it is looked up. `record` logs what a script did, such as the files that it did not find.
 
     If the job has `vote_on`, `files` has only the voted files, `written` is empty, and `unchecked` has everything else.
-    `unmatched` then lists the patterns for which the run has left no file.
+    `unmatched` then lists the patterns for which the run has left no file, or one that cannot be returned.
     """
 
     place: int

@@ -19,7 +19,7 @@ from quorate.errors import DiskFull, InvalidField, QuorateError, QuotaReached
 from quorate.execute.containers.archive import FIELD, PROCESSORS
 from quorate.execute.containers.layers import PRELOAD, WORK
 from quorate.execute.containers.packing import layer_of_programs, oci_archive
-from quorate.execute.containers.roots import ImageRoots
+from quorate.execute.containers.roots import INPUTS_FOLDER, ImageRoots
 from quorate.execute.containers.task import (
     IN_WORKDIR,
     INLINE_UNPACKED_BYTES_MAX,
@@ -72,7 +72,7 @@ class Containers(SandboxEngine):
         self._roots = ImageRoots(folder, self.supervisors)
         # A jail mounts everything from one base directory, so the large inputs lie beside the unpacked images.
         self._base = self._roots.cache_folder
-        self._data = OpenedData(self._base / "data", is_layer=True)
+        self._data = OpenedData(self._base / INPUTS_FOLDER, is_layer=True)
 
     def takes(self, task: Task) -> bool:
         return isinstance(task, ContainerTask)

@@ -29,6 +29,7 @@ from quorate.execute.containers.task import (
     ContainerTask,
     LargeImage,
 )
+from quorate.execute.native.data_sets import OpenedData
 from quorate.execute.packages.cache import (
     DRAFT,
     LIMIT_VARIABLE,
@@ -48,6 +49,8 @@ from quorate.files.user_notes import ProgressNote
 from quorate.model.job_parts.dataset import block_count
 
 ROOT, FACTS = "root", "image.json"
+INPUTS_FOLDER = "data"
+"""The directory beside the roots that has the decrypted inputs of running jobs."""
 UNPACKING_S = 120
 """The base timeout for unpacking an image. A large image gets extra time in proportion to its size."""
 UNATTENDED_MAX = 3
@@ -222,8 +225,10 @@ def measure_roots(folder: Path) -> int:
 
 
 def delete_roots(folder: Path) -> None:
-    """Delete the roots below `folder` that are not in use. An interruption leaves no partial root under its name."""
+    """Delete the roots below `folder` that are not in use, and the decrypted inputs that a killed process has left
+    beside them. An interruption leaves no partial root under its name."""
     cache = _open_cache(folder)
+    OpenedData(cache.folder / INPUTS_FOLDER).sweep()
     for name in cache.records():
         cache.evict(name)
 

@@ -308,6 +308,7 @@ class StepChain:
             in_bytes=total.in_bytes or done.in_bytes,
             memory_peak_bytes=max(total.memory_peak_bytes, done.memory_peak_bytes),
             disk_peak_bytes=max(total.disk_peak_bytes, done.disk_peak_bytes),
+            incomplete_patterns=tuple(sorted({*total.incomplete_patterns, *done.incomplete_patterns})),
         )
 
     def _list_changed(self, done: Execution, name: str) -> set[str]:

@@ -10,6 +10,7 @@ from typing import NamedTuple
 import msgspec
 
 from quorate.execute.engine import Limits
+from quorate.execute.sandbox.disk_tree import RESERVE_BYTES
 from quorate.model.runs.workspace import RunFiles
 
 LAYERS = ("unprivileged", "no_new_privs", "rlimits", "seccomp", "namespaces", "no_network", "read_only_root")
@@ -92,11 +93,18 @@ class JailCommand(msgspec.Struct, frozen=True, kw_only=True):
     """The directory for large results, if the writable tree should be stored there. This needs the shim."""
     is_observed: bool = False
     """Whether the execution reports which files the command read. This needs the shim."""
+    vote_on: tuple[str, ...] = ()
+    """The job's patterns. The execution reports those that name something which was left out of the result."""
 
     @property
     def needs_disk(self) -> bool:
         """Whether the files must be on disk. In memory, the run could end otherwise than at the other providers."""
         return bool(self.disk_folder and self.limits.scratch_bytes)
+
+    @property
+    def reserve_bytes(self) -> int:
+        """The free space that the run must leave on the disk, or 0 if its files need not be there."""
+        return max(self.limits.reserve_bytes, RESERVE_BYTES) if self.needs_disk else 0
 
     @property
     def processes_max(self) -> int:

@@ -80,7 +80,7 @@ def has_free_space(folder: Path, size_bytes: int = SPARE_BYTES) -> bool:
     return status.f_bavail * status.f_frsize >= size_bytes and (status.f_favail > 0 or not status.f_files)
 
 
-def has_reserve(folder: Path, size_bytes: int) -> bool:
+def has_reserve(folder: Path | int, size_bytes: int) -> bool:
     """Return whether `size_bytes` are free, and enough inodes that no write can fail before the next poll."""
     status = os.statvfs(folder)
     has_inodes = status.f_favail >= RESERVE_INODES or not status.f_files

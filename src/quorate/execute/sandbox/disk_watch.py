@@ -15,11 +15,9 @@ from pathlib import Path
 
 from quorate.execute.sandbox import disk_tree
 from quorate.execute.sandbox.usage import PROC, list_processes
+from quorate.model.runs.workspace import SCRATCH_DEPTH_MAX, SCRATCH_ENTRIES_MAX
 from quorate.model.units import KIB
 
-ENTRIES_MAX = 2**18
-DEPTH_MAX = 200
-"""Each level of a walk holds two file descriptors."""
 ENTRY_BYTES_MIN = 4 * KIB
 ENTRIES_PER_POLL = 256
 """A large tree is measured over several polls, so that it cannot delay the checks of memory and free space."""
@@ -27,7 +25,7 @@ _BLOCK_BYTES = 512  # the unit of `st_blocks`
 
 
 class TreeTooDeep(Exception):
-    """The tree has directories below DEPTH_MAX."""
+    """The tree has directories below SCRATCH_DEPTH_MAX."""
 
 
 class DiskWatch:
@@ -56,7 +54,7 @@ class DiskWatch:
         for status in filter(None, found):
             self._count(status)
         self.peak_bytes = max(self.peak_bytes, self._size_bytes)
-        if self._size_bytes > self._size_bytes_max or self._entries > ENTRIES_MAX:
+        if self._size_bytes > self._size_bytes_max or self._entries > SCRATCH_ENTRIES_MAX:
             self.is_exceeded = True
         if len(found) < ENTRIES_PER_POLL:
             self._start_walk()
@@ -121,7 +119,7 @@ def _list_entries(tree: Path) -> Iterator[os.stat_result]:
                 yield status
                 if stat.S_ISDIR(status.st_mode):
                     levels.append(_open_level(entry.name, folder))
-            if len(levels) > DEPTH_MAX:
+            if len(levels) > SCRATCH_DEPTH_MAX:
                 raise TreeTooDeep
     finally:
         for folder, _ in levels:

@@ -105,6 +105,7 @@ class SandboxEngine(ABC):
 
         The command's mounts are relative to `base`. `handles` has the file descriptors for large inputs and results.
         """
+        command = msgspec.structs.replace(command, vote_on=task.workspace.vote_on)
         clock = asyncio.get_running_loop().time
         began = clock()
         self.glimpses[task.id] = Glimpse()

@@ -5,14 +5,16 @@ from __future__ import annotations
 import filecmp
 import os
 import stat
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
 from quorate.execute.sandbox import scratch
 from quorate.execute.sandbox.command import JailCommand
 from quorate.execute.sandbox.result_scan import store_large_files
+from quorate.files.job_paths import name_of
 from quorate.model.runs.large_files import INLINE_TOTAL_BYTES_MAX, LARGE_RESULTS_FILE, select_large_paths
+from quorate.model.runs.vote_patterns import VotePatterns
 from quorate.model.runs.workspace import FILES_MAX, RunFile, files_bytes, path_problem
 
 _SET_BY_SHIM_NS = 2**32 * 10**9
@@ -31,8 +33,8 @@ def collect_files(command: JailCommand, printed_bytes: int, result_folder: int |
     """Return the files that the run created or changed, or None if they are too many or too large.
 
     `printed_bytes` of standard output count towards the limit. Large files go to the directory descriptor
-    `result_folder`. Raises WorldError if the disk is full. The result also names the entries that were left out, such
-    as links and pipes.
+    `result_folder`. Raises WorldError if the disk is full, or ReserveReached. The result also names the entries that
+    were left out, such as links and pipes.
     """
     work = scratch.place(command.folder)
     if work.is_symlink() or not work.is_dir():  # a link would lead this process to the provider's own files
@@ -48,10 +50,22 @@ def collect_files(command: JailCommand, printed_bytes: int, result_folder: int |
     if large:
         if result_folder is None:
             return None
-        files.append(store_large_files({path: sources[path] for path in large}, result_folder))
+        files.append(store_large_files({path: sources[path] for path in large}, result_folder, command.reserve_bytes))
     if files_bytes(files) > room_bytes:
         return None
     return FilesLeft(tuple(sorted(files, key=lambda file: file.path)), left_out)
+
+
+def match_left_out(left_out: Sequence[str], vote_on: tuple[str, ...]) -> tuple[list[str], tuple[str, ...]]:
+    """Return the left-out entries that a pattern matches or names as a directory, and those patterns."""
+    patterns = VotePatterns(vote_on)
+    names = []
+    incomplete: set[str] = set()
+    for name in map(name_of, left_out if vote_on else ()):
+        if found := [*patterns.list_matching(name), *(one for one in vote_on if one.startswith(f"{name}/"))]:
+            names.append(name)
+            incomplete.update(found)
+    return sorted(names), tuple(sorted(incomplete))
 
 
 def find_inputs(command: JailCommand) -> dict[str, Path]:

@@ -22,14 +22,18 @@ FILE_MODE = 0o644
 NO_ROOM = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 
 
-def store_large_files(sources: Mapping[str, Path], result_folder: int) -> RunFile:
+class ReserveReached(Exception):
+    """A copy would take space that must stay free on the disk."""
+
+
+def store_large_files(sources: Mapping[str, Path], result_folder: int, reserve_bytes: int = 0) -> RunFile:
     """Move or copy a job's large output files into the result directory, and return a small file that lists them.
 
     `sources` maps each path in the result to the file with its content. `result_folder` is the directory's file
-    descriptor. Raises WorldError if the disk is full.
+    descriptor. Raises WorldError if the disk is full, and ReserveReached if less than `reserve_bytes` would stay free.
     """
     try:
-        files = tuple(_store_file(source, path, result_folder) for path, source in sorted(sources.items()))
+        files = tuple(_store_file(sources[path], path, result_folder, reserve_bytes) for path in sorted(sources))
     except OSError as error:
         if error.errno not in NO_ROOM:
             raise
@@ -44,7 +48,7 @@ def build_disk_full_error(reserve_bytes: int = 0) -> WorldError:
     return WorldError(message, fix="free some space and run the job again")
 
 
-def _store_file(source: Path, path: str, result_folder: int) -> LargeFile:
+def _store_file(source: Path, path: str, result_folder: int, reserve_bytes: int) -> LargeFile:
     """Store the file `source` at `path` in the result directory, by moving it if possible, and describe it."""
     for parent in reversed(Path(path).parents[:-1]):
         with contextlib.suppress(FileExistsError):
@@ -55,7 +59,7 @@ def _store_file(source: Path, path: str, result_folder: int) -> LargeFile:
         except OSError as error:
             if error.errno != errno.EXDEV:  # the tracer's temporary directory may be on another disk
                 raise
-    return _copy_file(source, path, result_folder)
+    return _copy_file(source, path, result_folder, reserve_bytes)
 
 
 def _move_file(source: Path, path: str, result_folder: int) -> LargeFile:
@@ -75,7 +79,7 @@ def _move_file(source: Path, path: str, result_folder: int) -> LargeFile:
         return LargeFile(path, file.tell(), sha256)
 
 
-def _copy_file(source: Path, path: str, result_folder: int) -> LargeFile:
+def _copy_file(source: Path, path: str, result_folder: int, reserve_bytes: int) -> LargeFile:
     """Copy `source` to `path` in the result directory without following links, and return its size and digest."""
     digest = hashlib.sha256()
     buffer = memoryview(bytearray(PIECE_BYTES))
@@ -83,7 +87,11 @@ def _copy_file(source: Path, path: str, result_folder: int) -> LargeFile:
         open(os.open(source, os.O_RDONLY | os.O_NOFOLLOW), "rb", buffering=0) as file,
         open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, FILE_MODE, dir_fd=result_folder), "wb") as target,
     ):
+        size_bytes = os.fstat(file.fileno()).st_size
         while count := file.readinto(buffer):
+            # The watch has ended by now, and it counted neither the holes of a file nor its further hard links.
+            if reserve_bytes and not disk_tree.has_reserve(result_folder, reserve_bytes + size_bytes - target.tell()):
+                raise ReserveReached
             digest.update(buffer[:count])
             target.write(buffer[:count])
         return LargeFile(path, target.tell(), digest.digest())

@@ -29,12 +29,13 @@ from quorate.execute.sandbox.command import JailCommand, JailHandles
 from quorate.execute.sandbox.disk_watch import DiskWatch
 from quorate.execute.sandbox.messages import JailProgress, RunCommand
 from quorate.execute.sandbox.observer import Observer
-from quorate.execute.sandbox.result_scan import build_disk_full_error
+from quorate.execute.sandbox.result_scan import ReserveReached, build_disk_full_error
 from quorate.execute.sandbox.stray_files import describe_stray_files
 from quorate.execute.sandbox.usage import JailUsage, TracedUsage, count_started_threads, list_processes
 from quorate.files.file_formatting import some
 from quorate.model.claim import FUEL_PER_CPU_MS
 from quorate.model.runs.live_log import PROGRESS_MAX, TAIL_BYTES
+from quorate.model.runs.output import INCOMPLETE_REMARK
 from quorate.model.runs.trap import RunStatus
 
 POLL_S = 0.05
@@ -168,7 +169,7 @@ def _start_disk_watch(command: JailCommand) -> DiskWatch | None:
     """Return a watch on the jail's files, if they are on disk and the job limits their size."""
     limits = command.limits
     if command.needs_disk:
-        return DiskWatch(scratch.TREE, limits.scratch_bytes, max(limits.reserve_bytes, disk_tree.RESERVE_BYTES))
+        return DiskWatch(scratch.TREE, limits.scratch_bytes, command.reserve_bytes)
     if limits.disk_bytes and _has_uncounted_tree(command):
         return DiskWatch(scratch.TREE, limits.disk_bytes, 0)
     return None
@@ -316,7 +317,10 @@ class _Jail:
             is_printed = limit is RunStatus.OUTPUT_LIMIT and self._limits.output_bytes > OUTPUT_BYTES_MAX
             return Execution(status=limit, log=TOO_MUCH_PRINTED if is_printed else b"")
         code = self._read_exit_code()
-        collected = result_files.collect_files(self._command, self._output.size, self._handles.results)
+        try:
+            collected = result_files.collect_files(self._command, self._output.size, self._handles.results)
+        except ReserveReached:
+            return Execution(status=RunStatus.SCRATCH_LIMIT)
         if collected is None:
             return Execution(status=RunStatus.OUTPUT_LIMIT)
         if code and self._has_large_inputs() and READ_ONLY.search(self._log.kept):
@@ -324,10 +328,10 @@ class _Jail:
         if code and self._command.advises_on_writes and READ_ONLY.search(self._log.kept):
             self._log.add((b"" if self._log.kept.endswith(b"\n") else b"\n") + UNCHANGEABLE_IMAGE)
         if collected.left_out:
-            self._log.add(LEFT_OUT % len(collected.left_out))
-        # runs that are not observed must log like earlier releases
-        if collected.left_out and self._command.is_observed:
-            self._log.add(f"left out: {some(sorted(collected.left_out))}\n".encode())
+            self._remark_on_left_out(collected.left_out)
+        named, incomplete_patterns = result_files.match_left_out(collected.left_out, self._command.vote_on)
+        if named:
+            self._log.add(INCOMPLETE_REMARK + f"{some(named)}\n".encode())
         if self._command.has_writable_root:
             self._remark_on_stray_files()
         return Execution(
@@ -336,7 +340,15 @@ class _Jail:
             output=bytes(self._output.kept),
             log=bytes(self._log.kept),
             files=collected.files,
+            incomplete_patterns=incomplete_patterns,
         )
+
+    def _remark_on_left_out(self, paths: Sequence[str]) -> None:
+        command = self._command
+        self._log.add(LEFT_OUT % len(paths))
+        # Other runs must log like earlier releases, and a log that is voted on must not have a random name.
+        if command.is_observed or (command.has_writable_root and not command.is_log_voted):
+            self._log.add(f"left out: {some(sorted(paths))}\n".encode())
 
     def _remark_on_stray_files(self) -> None:
         changes = scratch.place(scratch.ROOT_CHANGES)

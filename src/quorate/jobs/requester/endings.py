@@ -56,6 +56,7 @@ from quorate.model.outcome import Ending
 from quorate.model.protocols import rules_among
 from quorate.model.responses.views import DISAGREE
 from quorate.model.runs.trap import LATE, RunStatus
+from quorate.model.runs.workspace import SCRATCH_DEPTH_MAX, SCRATCH_ENTRIES_MAX
 from quorate.model.serialization.codec import decode
 from quorate.model.settlement import CallSettled, Settlement
 from quorate.model.transaction import Cancel, CloseForced, Settle
@@ -262,8 +263,9 @@ def reject(state: JobState, now: Millis) -> JobStep:
 
 def _describe_full_disk(state: JobState) -> str:
     return (
-        f"the program's files outgrew their limit of {state.value.core.scratch_bytes // MIB:,} MiB, or the providers' "
-        "free disk space; fix: write less, or pass a higher --storage-mib, which selects providers with larger disks"
+        f"the program's files outgrew their limit of {state.value.core.scratch_bytes // MIB:,} MiB, "
+        f"{SCRATCH_ENTRIES_MAX:,} files and directories or {SCRATCH_DEPTH_MAX} levels of directories, or the "
+        "providers' free disk space; fix: write less; for more space, pass a higher --storage-mib"
     )
 
 

@@ -15,6 +15,8 @@ from quorate.model.units import MIB, Word
 
 STRAY_REMARK = b"not returned, because only the working directory is: "
 """Begins the last line of a container's log if the run has written files outside its working directory."""
+INCOMPLETE_REMARK = b"named by --vote-on, but left out: "
+"""Begins a line of the unchecked log if a pattern names something that a result cannot contain, such as a link."""
 ExitCode = Annotated[int, msgspec.Meta(ge=-(1 << 31), lt=1 << 32)]
 """The exit code of a guest: any 32 bits, read as a signed or unsigned number."""
 

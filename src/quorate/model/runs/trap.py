@@ -54,7 +54,8 @@ class RunStatus(StrEnum):
 
 
 NO_MATCH = "no_match"
-"""The status in a result if a pattern of the job's `vote_on` has matched no file. The vote has the status `aborted`."""
+"""The status in a result if a pattern of the job's `vote_on` has matched no file, or one that a result cannot
+contain. The vote has the status `aborted`."""
 FAILURES = frozenset(
     {
         RunStatus.WALL_CLOCK,

@@ -20,6 +20,10 @@ FILES_MAX = 20_000
 PATH_BYTES_MAX = 1024
 NAME_BYTES_MAX = 255
 PATH_DEPTH_MAX = 32
+SCRATCH_ENTRIES_MAX = 2**18
+SCRATCH_DEPTH_MAX = 200
+"""The limits on a run's files and directories on a disk. The walk that measures them holds two file descriptors for
+each level."""
 RESERVED_NAMES = ("dev", "resume", "tmp", "usr")
 """Names in the working directory that are reserved for the provider or a runtime."""
 PACKAGES = ".packages/"
