@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from quorate.client.checks.enclave_reports import verify_evidence
     from quorate.client.client import Client, aconnect
     from quorate.client.draft import Draft, ResourceLimits
-    from quorate.client.drafting.builder import NewJob as Job
+    from quorate.client.drafting.new_job import NewJob as Job
     from quorate.client.functions.decorator import job
     from quorate.client.functions.return_values import FunctionFailed
     from quorate.client.legacy_policy import FirstDemands as Policy
@@ -69,7 +69,7 @@ _PLACES = {
     "Client": "quorate.client.client",
     "Draft": "quorate.client.draft",
     "FunctionFailed": "quorate.client.functions.return_values",
-    "Job": "quorate.client.drafting.builder",
+    "Job": "quorate.client.drafting.new_job",
     "JobError": "quorate.errors",
     "JobView": "quorate.model.responses.views",
     "Quote": "quorate.model.responses.views",

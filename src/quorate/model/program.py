@@ -31,6 +31,8 @@ FIRST_ENGINE, SECOND_ENGINE = 1, 2
 """The versions of the WebAssembly engine. The second supports more, and otherwise gives the results of the first."""
 RUNS_SECOND_ENGINE = "wasm:engine-2"
 """An offer has this capability if its machine has passed all test vectors of the second engine in the self-test."""
+CONTAINER_V3 = "v3"
+"""The flag in the entry of a container that may have large files and a writable root."""
 NATIVE_DISK, CONTAINER_DISK = "disk:native", "disk:container"
 """An offer has these capabilities if its machine has kept the files of such a run on disk in the self-test."""
 

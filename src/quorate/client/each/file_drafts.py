@@ -15,9 +15,9 @@ import msgspec
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
 from quorate.client.results.array_elements import packed, with_workspace
-from quorate.client.submission.large_jobs import split_off_image
 from quorate.crypto.digests import digest
 from quorate.errors import InvalidField, TooLarge, UnreadableFile, UnsentFiles
+from quorate.execute.containers.task import split_off_image
 from quorate.execute.kinds import is_large_container, kind_of
 from quorate.execute.own_files import OWN_FILES
 from quorate.execute.starter_packing import STARTER

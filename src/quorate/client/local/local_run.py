@@ -25,7 +25,6 @@ from quorate.client.local.places import HERE, Place, Watch
 from quorate.client.results.array_elements import Element, element_of
 from quorate.client.results.large_files import NO_SOURCE, ResultFiles, RunFolderSource
 from quorate.client.results.unchecked import open_unchecked
-from quorate.client.submission.large_jobs import split_off_image
 from quorate.client.wall_clock import now_ms
 from quorate.crypto.digests import KEY_BYTES
 from quorate.errors import (
@@ -42,6 +41,7 @@ from quorate.errors import (
 )
 from quorate.execute.arrays import Arrays
 from quorate.execute.blocking import run_blocking
+from quorate.execute.containers.task import split_off_image
 from quorate.execute.engine import ENDLESS_MS, Engine, Execution, Glimpse, Module, RunEnd, Task
 from quorate.execute.kind import Guest, guest_of
 from quorate.execute.kinds import kind_of

@@ -10,20 +10,11 @@ import msgspec
 
 from quorate.client.draft import Draft
 from quorate.crypto.data_sealing import uses_of
-from quorate.execute.containers.task import IMAGE_PATH
 from quorate.jobs.large_files import estimate_sealing_ms
 from quorate.model.job_parts.dataset import DataSet, DataUse
-from quorate.model.runs.large_files import LocalFile
 from quorate.model.runs.workspace import RunFile, RunInput
 from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import DIGEST_BYTES, ROUNDS_MAX, Digest, Millis
-
-
-def split_off_image(files: tuple[LocalFile, ...]) -> tuple[tuple[LocalFile, ...], tuple[LocalFile, ...]]:
-    """Split a draft's local files into the user's inputs and a container's large image. The image is a data set of its
-    own, so that other inputs do not send it again, and it must be the job's last."""
-    inputs = tuple(file for file in files if file.path != IMAGE_PATH)
-    return inputs, tuple(file for file in files if file.path == IMAGE_PATH)
 
 
 def attach_data_set(draft: Draft, data: DataSet | None) -> Draft:

@@ -33,7 +33,7 @@ from quorate.client.keys.job_keys import KeyFinder
 from quorate.client.keys.keyring import POLICIES_FILE, KeptModel, Keyring, owner_folder
 from quorate.client.keys.sealing import Parties, SealedModule, quoted_core, seal, wraps_of
 from quorate.client.models.split_files import OwnSplits
-from quorate.client.submission.large_jobs import add_sealing_time, assume_data_set, attach_data_set, split_off_image
+from quorate.client.submission.large_jobs import add_sealing_time, assume_data_set, attach_data_set
 from quorate.client.submission.placement import Placer
 from quorate.client.submission.spot_checks import is_drawn
 from quorate.client.transport.api_client import ApiClient
@@ -54,7 +54,7 @@ from quorate.errors import (
     UserError,
     WorldError,
 )
-from quorate.execute.containers.task import IMAGE_PATH
+from quorate.execute.containers.task import IMAGE_PATH, split_off_image
 from quorate.execute.kinds import is_revised
 from quorate.jobs.large_files import SCRATCH_PROTOCOL
 from quorate.market.slot_waits import extend_transfer_ms, require_wait_protocol

@@ -12,11 +12,13 @@ import msgspec
 
 from quorate.execute.engine import Task
 from quorate.model.job_parts.dataset import DataBytes, DataSet
+from quorate.model.program import CONTAINER_V3
+from quorate.model.runs.large_files import LocalFile
 from quorate.model.runs.workspace import PACKAGES
 from quorate.model.units import MIB, Hash
 
 IN_WORKDIR = "workdir"  # the flag for a run in the image's WORKDIR
-VERSION_FLAGS = {1: "", 2: "v2", 3: "v3"}
+VERSION_FLAGS = {1: "", 2: "v2", 3: CONTAINER_V3}
 IMAGE_PATH = PACKAGES + "image"
 """The name of a large image in its data set. The program does not see it."""
 START_VARIABLE = "PWD"
@@ -81,3 +83,10 @@ def container_entry(processor: str, *, in_workdir: bool = False, version: int = 
     entry that they support, so an older provider never gets a job that it would misinterpret."""
     words = (processor, IN_WORKDIR if in_workdir else "", VERSION_FLAGS[version], pins.hex()[:16])
     return " ".join(filter(None, words))
+
+
+def split_off_image(files: tuple[LocalFile, ...]) -> tuple[tuple[LocalFile, ...], tuple[LocalFile, ...]]:
+    """Split a draft's local files into the user's inputs and a container's large image. The image is a data set of its
+    own, so that other inputs do not send it again, and it must be the job's last."""
+    inputs = tuple(file for file in files if file.path != IMAGE_PATH)
+    return inputs, tuple(file for file in files if file.path == IMAGE_PATH)

@@ -10,12 +10,11 @@ from typing import Any, NamedTuple
 
 from quorate.crypto.digests import blob_digest
 from quorate.errors import InvalidField
-from quorate.execute.containers.task import entry_version
 from quorate.execute.packages.original_file import OriginalFile
 from quorate.execute.runtimes.known_starters import KnownStarter, load_starters
 from quorate.model.locks.runtime import Runtime
 from quorate.model.offer import CAPABILITIES_MAX
-from quorate.model.program import CONTAINER_DISK, GIVEN, NATIVE_DISK, RUNTIME, Program
+from quorate.model.program import CONTAINER_DISK, CONTAINER_V3, GIVEN, NATIVE_DISK, RUNTIME, Program
 from quorate.model.serialization.codec import encode
 from quorate.model.units import MIB, Digest
 
@@ -157,7 +156,7 @@ def fit_capabilities(capabilities: tuple[str, ...]) -> tuple[str, ...]:
     by_starter = zip(*(edition.preloaded for edition in editions), strict=True)
     spare = [one.capability for preloaded in by_starter for one in preloaded if one.capability in capabilities]
     spare += [name for name in (CONTAINER_DISK, NATIVE_DISK) if name in capabilities]
-    spare += [name for name in reversed(capabilities) if entry_version(name) >= 3]
+    spare += [name for name in reversed(capabilities) if CONTAINER_V3 in name.split()]
     return tuple(name for name in capabilities if name not in spare[:excess])
 
 
