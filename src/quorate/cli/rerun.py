@@ -11,7 +11,7 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.api.error_codes import exit_code
-from quorate.bundle.format import WITHHELD_STDOUT
+from quorate.bundle.format import WITHHELD_STDOUT, RunOutcome
 from quorate.bundle.listing import is_request_file
 from quorate.bundle.report import list_remarks
 from quorate.cli import products
@@ -154,18 +154,25 @@ def _list_given(*groups: RerunOptions | InputOptions) -> list[str]:
     return [field.name.strip("_").replace("_", "-") for field, value in fields if value != field.default]
 
 
-def _run_on_network(run: RecipeRun, budget: int | None, output: OutputOptions) -> RerunEnd:
+def _run_on_network(run: RecipeRun, outcome: RunOutcome, budget: int | None, output: OutputOptions) -> RerunEnd:
     """Have providers run the recipe and vote. The imports are deferred to keep local reruns fast."""
     from quorate.cli.jobs.job_draft import budget_of
     from quorate.cli.jobs.live_log import LiveLog
     from quorate.cli.jobs.progress import ending, follow, transient_display
+    from quorate.cli.jobs.quote import fitted_soon
     from quorate.cli.jobs.submission import submitted
     from quorate.client.client import Client
+    from quorate.client.draft import Draft
+    from quorate.publishing.needed_limits import require_room_on_providers
     from quorate.publishing.writing import encode_receipt_file
 
     draft = dataclasses.replace(draft_run(run, on_network=True, budget_micro=budget_of(budget)), name="rerun")
 
     async def work(client: Client) -> RerunEnd:
+        async def fit() -> Draft:
+            return (await fitted_soon(client, draft)).draft
+
+        await require_room_on_providers(run.recipe, outcome, fit)
         job, _ = await submitted(client, draft, "", output)
         run.require_unchanged_inputs()
         shown = transient_display(sys.stderr)

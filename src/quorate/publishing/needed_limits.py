@@ -6,11 +6,13 @@ machine can repeat it. Amounts are rounded coarsely, so that two runs of one scr
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 import msgspec
 
 from quorate.bundle.format import Recipe, RecipeLimits, RunOutcome
+from quorate.client.draft import Draft
 from quorate.client.local.local_run import RanHere
 from quorate.client.local.machine_limits import machine_memory_bytes
 from quorate.client.results.array_elements import Element
@@ -88,9 +90,11 @@ def check_memory(recipe: Recipe, outcome: RunOutcome, *, may_try: bool) -> str:
     raise UnsupportedMachine(f"nothing was run, because {message}", field="memory", fix=fix)
 
 
-def require_room_on_providers(recipe: Recipe, outcome: RunOutcome) -> None:
-    """Raise ContradictoryOptions if the large results exceed the memory limit. Providers keep results in memory."""
-    if (size_bytes := _measure_large_results(outcome)) >= recipe.limits.memory_bytes:
+async def require_room_on_providers(recipe: Recipe, outcome: RunOutcome, fit: Callable[[], Awaitable[Draft]]) -> None:
+    """Raise ContradictoryOptions if the large results exceed the memory limit, and the providers would keep them in
+    memory. `fit` returns the job's draft, fitted to the network's offers."""
+    size_bytes = _measure_large_results(outcome)
+    if size_bytes >= recipe.limits.memory_bytes and not (await fit()).scratch_bytes:
         message = f"nothing was run, because providers would count {file_size(size_bytes)} of results as memory"
         limit = f"{recipe.limits.memory_bytes // MIB:,} MiB in this bundle"
         raise ContradictoryOptions(message, field="network", limit=limit, fix="rerun it without --network")

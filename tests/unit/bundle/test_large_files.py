@@ -1,7 +1,10 @@
 """The large files beside a bundle: what a reader is told about them, how they are stored, and how they are compared."""
 
+import asyncio
 import shutil
 from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 from msgspec.structs import replace
@@ -174,6 +177,12 @@ def test_large_results_count_as_memory_on_providers_but_not_on_this_machine(monk
     outcome = replace(outcome, files=tuple(replace(one, size_bytes=4 * GIB) for one in outcome.files if one.beside))
     roomy, tight = (replace(recipe, limits=replace(recipe.limits, memory_bytes=size * GIB)) for size in (6, 4))
     assert needed_limits.check_memory(roomy, outcome, may_try=False) == ""
-    needed_limits.require_room_on_providers(roomy, outcome)
+
+    def require_room(recipe, scratch_bytes):
+        fit = AsyncMock(return_value=SimpleNamespace(scratch_bytes=scratch_bytes))
+        asyncio.run(needed_limits.require_room_on_providers(recipe, outcome, fit))
+
+    require_room(roomy, 0)
+    require_room(tight, 2**40)
     with pytest.raises(ContradictoryOptions, match="without --network"):
-        needed_limits.require_room_on_providers(tight, outcome)
+        require_room(tight, 0)

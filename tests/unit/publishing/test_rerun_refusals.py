@@ -24,7 +24,7 @@ OUTPUTS = {name.removeprefix("out/"): content for name, content in SIGNED.items(
 SAME = RerunEnd(Element(0, "success", 0, SIGNED["stdout"], OUTPUTS), b"")
 OTHER = RerunEnd(Element(0, "success", 0, b"other", OUTPUTS), b"")
 SIGN = {"sign": True}
-NETWORK = {"network": lambda run: SAME}
+NETWORK = {"network": lambda run, outcome: SAME}
 
 
 @pytest.fixture(autouse=True)
@@ -131,12 +131,12 @@ def test_a_reader_signs_only_on_request_and_only_once(ends):
 
 
 def test_a_receipt_for_another_result_is_not_added():
-    assert rerun(network=lambda run: OTHER).added == ""
+    assert rerun(network=lambda run, outcome: OTHER).added == ""
 
 
 def test_a_damaged_receipt_is_not_added():
     with pytest.raises(errors.QuorateError, match="their receipt was not added"):
-        rerun(network=lambda run: SAME._replace(receipt_file=b"{}"))
+        rerun(network=lambda run, outcome: SAME._replace(receipt_file=b"{}"))
     assert PATH.read_bytes() == packed(SIGNED)
 
 

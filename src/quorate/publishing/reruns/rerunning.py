@@ -44,7 +44,7 @@ from quorate.model.runs.trap import RunStatus
 from quorate.publishing import packages
 from quorate.publishing.differences import Difference, find_differences
 from quorate.publishing.large_copies import read_published_files
-from quorate.publishing.needed_limits import check_memory, require_room_on_providers, require_space_for_results
+from quorate.publishing.needed_limits import check_memory, require_space_for_results
 from quorate.publishing.processors import describe_doubt, measure_instructions, name_used_sandbox
 from quorate.publishing.progress import Progress
 from quorate.publishing.recipe_runs import RecipeRun, draft_run, require_known_edition
@@ -89,7 +89,7 @@ class RerunChoices(NamedTuple):
     """
 
     sign: bool = False
-    network: Callable[[RecipeRun], RerunEnd] | None = None
+    network: Callable[[RecipeRun, RunOutcome], RerunEnd] | None = None
     out: Path | None = None
     allow: tuple[Risk, ...] = ()
     save_packages: Path | None = None
@@ -297,7 +297,8 @@ def _run_to_exit(
     started_s = time.monotonic()
     stop = "the job ended without a result"
     try:
-        again = options.network(given.run) if options.network else _run_here(given.run, options, progress)
+        network = options.network
+        again = network(given.run, published.outcome) if network else _run_here(given.run, options, progress)
         sandbox = name_used_sandbox(options.place) if _runs_natively_here(published, options) else ""
         facts = facts._replace(elapsed_s=time.monotonic() - started_s, sandbox=sandbox, job=again.job, log=again.log)
         stop = f"the run ended with {again.result.status.replace('_', ' ')}"
@@ -391,9 +392,7 @@ def _read_bundle(path: Path, options: RerunChoices, progress: Progress) -> _Publ
     with open_bundle(path) as bundle:
         report = check_bundle(bundle)
         require_known_edition(bundle.recipe, report.signers)
-        if options.network:
-            require_room_on_providers(bundle.recipe, bundle.outcome)
-        else:
+        if not options.network:
             # A bundle exported from a job has its providers' whole memory as its limit, so only warn.
             is_exported = any(signer.action == "exported" for signer in report.signers)
             may_try = is_exported or "less-memory" in options.allow
