@@ -70,10 +70,14 @@ class _CallEndings:
     def __init__(self) -> None:
         self.endings: dict[int, Ending] = {}
         self.saved: list[SavedFile] = []
+        self.notes: list[str] = []
         self.earlier_micro = 0
 
     def save(self, place: int, element: Element, error: errors.QuorateError | None, job: str, paid_micro: int) -> None:
         self.endings[place] = Ending(None, error, job)
+
+    def add_note(self, place: int, line: str) -> None:
+        self.notes.append(line)
 
 
 class CallRuns(BatchRuns):

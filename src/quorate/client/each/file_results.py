@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from quorate.client.each.file_drafts import EachFile, FileDrafts
+from quorate.client.each.file_drafts import FileDrafts
 from quorate.client.functions.map_journal import Journal
 from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import list_contents, measure_content
@@ -114,14 +114,17 @@ class FileResults:
         self._journal.add(SavedRun(folder, name, stamps, paid_micro, self._drafts.settings))
         self.saved += saved
         if element.unchecked:
-            self._keep_unchecked(self._drafts.files[place], element.unchecked, job)
+            self._keep_unchecked(place, element.unchecked, job)
         self.endings[place] = Ending(replace(element, written=b"", files={}, record=b"", unchecked=None), error, job)
 
-    def _keep_unchecked(self, file: EachFile, unchecked: Unchecked, job: str) -> None:
+    def add_note(self, place: int, line: str) -> None:
+        self.notes.append(printable(f"for {self._drafts.files[place].name}: {line}"))
+
+    def _keep_unchecked(self, place: int, unchecked: Unchecked, job: str) -> None:
         """Save what a run has left unchecked. Each job gets a directory of its own, because nothing is replaced."""
-        prefix = f"{UNCHECKED_FOLDER}{file.folder.removeprefix(ELEMENTS_FOLDER)}/"
-        kept = keep_unchecked(unchecked, self._out, prefix, job)
-        self.notes += (printable(f"for {file.name}: {line}") for line in kept.list_notes())
+        prefix = f"{UNCHECKED_FOLDER}{self._drafts.files[place].folder.removeprefix(ELEMENTS_FOLDER)}/"
+        for line in keep_unchecked(unchecked, self._out, prefix, job).list_notes():
+            self.add_note(place, line)
 
 
 @contextlib.contextmanager

@@ -34,7 +34,6 @@ from quorate.client.results.result import Result
 from quorate.client.results.result_files import SavedFile
 from quorate.execute.kinds import kind_of
 from quorate.execute.own_files import OWN_FILES_PROTOCOL
-from quorate.files.file_formatting import printable
 from quorate.home.config import home_folder
 from quorate.model.job import ARRAY_OUTPUT_BYTES_MAX, INPUT_BYTES_MAX
 from quorate.model.runs.trap import RunStatus
@@ -76,6 +75,8 @@ class RunResults(Protocol):
     def save(
         self, place: int, element: Element, error: errors.QuorateError | None, job: str, paid_micro: int
     ) -> None: ...
+
+    def add_note(self, place: int, line: str) -> None: ...
 
 
 @dataclass(frozen=True, eq=False, kw_only=True)
@@ -329,7 +330,7 @@ class FileRuns(PartWindow[StartedFiles, OpenedRuns]):
             self._results.save(place, element, explain(element, logs[index]), started.job, share_micro)
             self.ended_calls += 1
             if stray := find_stray_remark(element.unchecked.log if element.unchecked else logs[index]):
-                self._results.notes.append(printable(f"for {self._drafts.files[place].name}: {stray}"))
+                self._results.add_note(place, stray)
             for text in filter(None, (logs[index].decode(errors="replace").removesuffix("\n"), *notes)):
                 self._show(text)
         self._alone.update(again)
