@@ -68,7 +68,7 @@ static void root_attempts(void) {
     TRY(stat("/made/busybox", &facts));
     TRY(syscall(SYS_mount, "none", "/made", "tmpfs", 0, 0));
     TRY(chroot("/made"));
-    TRY(link("/bin/busybox", "/work/linked"));
+    TRY(link("/bin/busybox", "linked"));
     TRY(rename("/work", "/moved"));
     TRY(rename("/proc", "/moved"));
     TRY(stat("/../root-changes", &facts));

@@ -152,6 +152,8 @@ def _describe_ended(job: JobView, caps: JobLimits) -> tuple[str, str]:
         return f"{LIMITS[job.outcome]}: increase the limit", f"The program {reached[0]}. Fix: {reached[1]}."
     if job.outcome == "proof_too_long":
         return "The run is too long for a proof", f"Only the run is paid for: it {cost}. Fix: choose the proof quorum."
+    if job.outcome == "no_match":
+        return "No file to vote on", f"A pattern of --vote-on matches no file that can be returned. The job {cost}."
     if job.program_failed:
         return "The program failed", f"It ended with {job.outcome.replace('_', ' ')} and {cost}."
     fix = f" Fix: {more_time(job)}." if job.error == "RunTimeout" else ""

@@ -88,6 +88,10 @@ class ProgramKind:
     """Whether such programs can read data sets."""
     copies_data = False
     """Whether its engine reads all of a data set before the run."""
+    runs_image = False
+    """Whether the program is a container image."""
+    has_pins = True
+    """Whether a run sees the same clock, random numbers and order of directory entries on every machine."""
     allows_named_votes = False
     """Whether a job can limit the vote to the files that it names."""
     has_wheels = False

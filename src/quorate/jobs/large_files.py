@@ -5,7 +5,7 @@ from __future__ import annotations
 from quorate.errors import ContradictoryOptions
 from quorate.execute.kinds import kind_of
 from quorate.model.job import JobCore
-from quorate.model.program import CONTAINER, PINNED_CONTAINER, Program
+from quorate.model.program import Program
 from quorate.model.runs.large_files import INLINE_TOTAL_BYTES_MAX
 from quorate.model.units import KIB, MIB
 from quorate.privacy.tier import Tier
@@ -63,7 +63,7 @@ def _suggest_options(core: JobCore) -> str:
         return "omit --privacy and --metadata"
     if kind_of(core.program).has_wheels:
         return "use providers with a newer Quorate than 0.3.0"
-    if core.program.kind in (CONTAINER, PINNED_CONTAINER):
+    if kind_of(core.program).runs_image:
         return "use providers of release 0.7.0 or later"
     return "use --runtime native"
 

@@ -331,7 +331,7 @@ def list_stray_files(machine: Machine, script: str, profile: str = "command") ->
 
 
 def test_files_outside_the_working_folder_are_named(writable: Machine) -> None:
-    quiet = "mkdir -p /run /root/.cache /lib/__pycache__; : >/run/a >/tmp/a >/root/.cache/a >/lib/__pycache__/a"
+    quiet = "mkdir -p /run /srv/.cache /lib/__pycache__; : >/run/a >/tmp/a >/srv/.cache/a >/lib/__pycache__/a"
     links = "ln -s / /top; ln -s /etc/passwd /secret; mkfifo /pipe"
     assert list_stray_files(writable, f"{quiet}; {links}") == ""
     many = "mkdir -p /a/b /outputs; for n in 1 2 3 4 5 6 7 8; do : > /a/b/$n; done; : > /outputs/x > $'/\\x1b\\xff'"

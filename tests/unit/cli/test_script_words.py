@@ -134,3 +134,14 @@ def test_the_options_are_those_that_cyclopts_reads(verb) -> None:
     arguments = compute.app[verb].assemble_argument_collection(default_parameter=OPTIONS)
     read = {name: one.hint is not bool for one in arguments if not one.children for name in one.names if name[0] == "-"}
     assert _options_of(verb) == read | _EVERYWHERE
+
+
+def test_a_pattern_of_vote_on_that_the_shell_has_expanded_is_refused(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    for name in ("a.txt", "b.txt", "fit.py"):
+        (tmp_path / name).touch()
+    for line in ("--container t.tar --vote-on x y -- sh -c true", "--vote-on a.txt b.txt fit.py"):
+        with pytest.raises(WrongUsage, match="--vote-on takes one pattern"):
+            split_arguments(["run", *line.split()])
+    for line in ("--container t.tar --vote-on a.txt -- cat b.txt", "--vote-on a.txt fit.py"):
+        assert split_arguments(["run", *line.split()]) == ["run", *line.split()]

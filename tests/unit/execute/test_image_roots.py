@@ -84,7 +84,7 @@ async def use(images: ImageRoots, task: ContainerTask) -> list[str]:
 
 
 def list_kept(folder: Path) -> list[str]:
-    return sorted(path.name for path in folder.glob("roots/*/root/opt/*"))
+    return sorted(path.name for path in folder.glob(f"roots/*/{roots.ROOT}/opt/*"))
 
 
 async def wait_until(condition: Any) -> None:

@@ -77,6 +77,7 @@ def split_arguments(given: list[str]) -> list[str]:
     if at is None:
         return given
     subcommand = given[at]
+    _refuse_expanded_pattern(given, subcommand)
     known = _options_of(subcommand)
     if not re.search("--privacy[= ]shares", " ".join(given)):
         known = {name: takes_value for name, takes_value in known.items() if name not in _ONLY_ON_SHARES}
@@ -208,6 +209,20 @@ def _refuse_late_options(command: Command, subcommand: str) -> None:
     if late := next((word for word in words if word.replace("_", "-").partition("=")[0] not in taken), None):
         fix = f"if it is for Quorate, put it before {command.program[0]}; put options for your program after --"
         raise WrongUsage(f"Unknown option: {late.partition('=')[0]}", subcommand, fix=fix)
+
+
+def _refuse_expanded_pattern(given: list[str], subcommand: str) -> None:
+    """Raise WrongUsage if the shell seems to have expanded a pattern of --vote-on. Its second match would otherwise
+    become the program, or an argument of the image's entry point."""
+    own = given[: given.index("--")] if "--" in given else given
+    has_own_command = "--" in given and any(word.partition("=")[0] == "--container" for word in own)
+    for option, pattern, word in zip(own, own[1:], own[2:], strict=False):
+        if option.replace("_", "-") != "--vote-on" or word.startswith("-"):
+            continue
+        are_alike = os.path.splitext(pattern)[1] == os.path.splitext(word)[1]
+        if has_own_command or (are_alike and os.path.lexists(pattern) and os.path.lexists(word)):
+            fix = "put each pattern in quotes, with its own option: --vote-on 'out/*.csv' --vote-on fit.txt"
+            raise WrongUsage(f"--vote-on takes one pattern, but {word} follows {pattern}", subcommand, fix=fix)
 
 
 def _refuse_words_after_step(command: Command, subcommand: str) -> None:

@@ -13,7 +13,6 @@ from quorate.client.drafting.defaults import enough_operators, select_usable_off
 from quorate.execute.kinds import kind_of
 from quorate.jobs.large_files import supports_large_results
 from quorate.model.job import JobLimits
-from quorate.model.program import CONTAINER, REPEATABLE
 from quorate.model.responses.views import OfferLine
 from quorate.model.runs.large_files import INLINE_TOTAL_BYTES_MAX
 from quorate.model.units import MIB
@@ -65,8 +64,8 @@ def with_scratch(draft: Draft, offered_bytes: int) -> Draft:
 def _needs_order_of_memory(draft: Draft) -> bool:
     """Return whether members vote on everything that a container without pins writes. Each disk lists a directory in an
     order of its own, which would split votes that agree with files in memory."""
-    is_voted_whole = draft.program.profile == REPEATABLE and not draft.votes_on_files
-    return draft.program.kind == CONTAINER and is_voted_whole
+    kind = kind_of(draft.program)
+    return not kind.has_pins and kind.is_repeatable(draft.program) and not draft.votes_on_files
 
 
 def raise_limits(draft: Draft, caps: JobLimits, memory_bytes: int, storage_bytes: int) -> Draft:

@@ -183,6 +183,9 @@ def _with_vote_patterns(request: RunRequest) -> RunRequest:
     paths = map(posixpath.normpath, request.vote_on)
     patterns = tuple(dict.fromkeys("*" if path == "." else path for path in paths))
     require_patterns(patterns)
+    if request.container and any(pattern.split("/")[0] == ".." for pattern in patterns):
+        fix = "have the command copy the files into its working directory, and name them there"
+        raise InvalidField("a container returns no file above its working directory", field="vote_on", fix=fix)
     return replace(request, vote_on=patterns, repeatable=request.repeatable or request.container)
 
 

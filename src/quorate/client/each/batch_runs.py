@@ -16,7 +16,7 @@ from quorate.client.batches.terms import compute_most_micro
 from quorate.client.blocking import Quorate
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted
-from quorate.client.each.file_results import Ending
+from quorate.client.each.file_results import UNCHECKED_FOLDER, Ending
 from quorate.client.each.file_runs import ARRAY_FUEL, FileRuns, RunDrafts, RunResults, StartedFiles
 from quorate.client.functions.pacer import Pacer
 from quorate.client.functions.part_window import Part
@@ -53,6 +53,8 @@ class BatchRuns(FileRuns):
         self._is_wanted: Callable[[], bool] = lambda: True
         self._begun: set[str] = set()
         self._noted.update(batch.read_activity().notes)
+        if drafts.template.votes_on_files:
+            self._noted.add(f"the logs, the printed output and other files are unchecked, in {UNCHECKED_FOLDER}/")
         self.ended_calls = batch.read_progress().done
 
     def feed(self, compute: Quorate, is_wanted: Callable[[], bool]) -> None:

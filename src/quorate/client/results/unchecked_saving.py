@@ -33,7 +33,7 @@ class SavedUnchecked(NamedTuple):
         if others:
             names.append(plural(others, "other file"))
         if not names:
-            return "one provider reports no other output, which is unchecked" if unchecked.provider else ""
+            return "one provider says that there was no other output" if unchecked.provider else ""
         subject = " and ".join(filter(None, (", ".join(names[:-1]), names[-1])))
         verb = "are" if len(names) > 1 or others > 1 else "is"
         state = "one provider's, and unchecked" if unchecked.provider else "what a vote would leave unchecked"

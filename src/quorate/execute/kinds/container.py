@@ -43,6 +43,8 @@ class ContainerKind(ProgramKind):
     any_engine = True  # members may run different engines
     reads_data = True
     copies_data = True
+    runs_image = True
+    has_pins = False
     allows_named_votes = True
     runs_in_client = False
     other_engines = "Members may have run different kernels."
@@ -129,6 +131,7 @@ class PinnedContainerKind(ContainerKind):
     slot_group = "containers"
     profiles = (REPEATABLE,)
     any_engine = False
+    has_pins = True
     caveats = (PINS, TIME)
 
     def how_to_offer(self, program: Program, offered: Collection[str]) -> tuple[str, str]:
