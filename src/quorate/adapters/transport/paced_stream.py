@@ -18,7 +18,7 @@ PIECE_BYTES = 60 * KIB
 FIRST_WINDOW_BYTES = 3 * PIECE_BYTES
 """The assignment of a small script fits into the first window, so it needs no further round trip."""
 WINDOW_BYTES_MAX = 8 * MIB
-"""This fills 1 Gbit/s at a round trip of 50 ms. The window grows only while the peer acknowledges it within
+"""This allows 1 Gbit/s at a round trip of 50 ms. The window grows only while the peer acknowledges it within
 `_QUICK_TICKS`, so a slow link never gets that much, and other messages do not wait longer behind it."""
 _PIECES_PER_ANSWER = 8
 _QUICK_TICKS = 2
