@@ -177,7 +177,7 @@ def test_a_run_that_takes_too_long_does_not_take_its_array_along(run):
     assert [one["status"] for one in said["elements"]] == ["success", "success", "no_result", "success"]
 
 
-def test_a_container_leaves_no_old_result_and_a_large_file_is_refused_first(run):
+def test_a_container_leaves_no_old_result_and_reads_a_large_file(run):
     Path("box.tar").write_bytes(busybox_image())
     write({"in/a.txt": "first", "in/b.txt": "second"})
     line = """--each 'in/*' --container box.tar -- sh -c 'busybox cp "$1" "$(busybox cat "$1")"' sh {}"""
@@ -188,7 +188,8 @@ def test_a_container_leaves_no_old_result_and_a_large_file_is_refused_first(run)
     assert run(f"--here {line}")["paid_micro"] == 0
     with open("in/large.txt", "wb") as file:
         file.truncate(70_000_000)
-    assert "in/large.txt has 70,000,000 bytes" in str(run(line, 26))
+    run("""--each in/large.txt --container box.tar -- sh -c 'busybox wc -c < "$1" > size' sh {}""")
+    assert Path("elements/large/size").read_text() == "70000000\n"
 
 
 def test_a_large_file_of_a_module_is_a_data_set(run, monkeypatch):
