@@ -22,6 +22,7 @@ RUNTIME = "runtime"
 """The kind of program that providers install in advance. An offer names each runtime by a prefix of its digest."""
 CONTAINER = "container"
 PINNED_CONTAINER = "pinned_container"
+CONTAINER_KINDS = (CONTAINER, PINNED_CONTAINER)
 NATIVE = "native"
 FUNCTION = "function"
 REPEATABLE: Final = "repeatable"  # a value of `Program.profile`

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import sys
 from base64 import b64encode
@@ -38,7 +39,7 @@ from quorate.client.results.unchecked_saving import SavedUnchecked, keep_uncheck
 from quorate.client.user_text.user_warnings import build_refutation_field
 from quorate.model.contracts.contract_call import CALL_OUTCOME
 from quorate.model.job_parts.media_types import NPY, WAV
-from quorate.model.program import CONTAINER, PINNED_CONTAINER
+from quorate.model.program import CONTAINER_KINDS
 from quorate.model.runs.trap import RunStatus
 from quorate.privacy.tiers import tier_called
 from quorate.verify.methods import method_named
@@ -115,6 +116,31 @@ def _refuse_out_for_shares(where: Destination) -> None:
         raise errors.ContradictoryOptions(message, field="out", fix="omit --out, and add > FILE to save the result")
 
 
+async def _fetch_log(client: Client, view: JobView, found: Result) -> bytes:
+    """Return the job's log if it may explain a failure or name files that were not returned, or else empty bytes."""
+    if found.unchecked:
+        return found.unchecked.log
+    if view.program_failed:
+        return await client.logs(view.job)
+    if view.kind in CONTAINER_KINDS:
+        with contextlib.suppress(errors.PeerError, errors.UnknownBlob):  # the result is usable without its log
+            return await client.logs(view.job)
+    return b""
+
+
+def _describe_other_files(
+    rest: SavedUnchecked | None, log: bytes, *, has_printed_log: bool
+) -> tuple[dict[str, Any], list[str]]:
+    """Return the JSON fields and the notes about files that are unchecked, or were not returned."""
+    facts: dict[str, Any] = {"unchecked": rest.as_data()} if rest else {}
+    notes = rest.list_notes() if rest else []
+    if stray := find_stray_remark(log):
+        facts["not_returned"] = stray
+        if not has_printed_log:
+            notes.append(stray)
+    return facts, notes
+
+
 async def write_result(
     client: Client,
     view: JobView,
@@ -141,7 +167,7 @@ async def write_result(
     parts = found.elements()
     record = RunRecord(origin := client.origin_of(view.job), parts)
     where.review(record, parts)
-    log = await client.logs(view.job) if view.program_failed or view.kind in (CONTAINER, PINNED_CONTAINER) else b""
+    log = await _fetch_log(client, view, found)
     error = find_run_error(view, client.genesis.caps.limits, parts, log, origin)
     facts = _trust_as_data(found, view) | record.as_data()
     facts |= origin.runtime_as_data() if origin else {}
@@ -161,12 +187,9 @@ async def write_result(
     notes = record.notes()  # take them before saving, or saved files would look like missing inputs
     saved = await save_with_progress(files_of(parts), partial(where.save_files, record, parts), json=output.json)
     rest = keep_unchecked(found.unchecked, where.folder, "unchecked-", found.job) if found.unchecked else None
-    if rest:
-        facts |= {"unchecked": rest.as_data()}
-        notes += rest.list_notes()
-    if stray := find_stray_remark(log):
-        facts |= {"not_returned": stray}
-        notes += [] if ran else [stray]  # a command that ran the job has printed the log
+    more_facts, more_notes = _describe_other_files(rest, log, has_printed_log=ran)
+    facts |= more_facts
+    notes += more_notes
     if where.stdout is not None:
         write_whole(where.stdout, plaintext, secret=True)
     if output.json:

@@ -10,6 +10,7 @@ from quorate import errors
 from quorate.client.formatting.units import printable, short, size
 from quorate.files.file_formatting import some
 from quorate.model.job_parts.media_types import is_of_media
+from quorate.model.program import CONTAINER_KINDS, NATIVE
 from quorate.model.runs.output import INCOMPLETE_REMARK, STRAY_REMARK
 from quorate.model.runs.trap import NO_MATCH
 from quorate.model.runs.workspace import FILES_MAX, RESERVED_NAMES
@@ -178,12 +179,10 @@ def find_stray_remark(log: bytes) -> str:
 
 def limit_reached(view: RunTerms, caps: JobLimits, outcome: str, is_native: bool = False) -> tuple[str, str] | None:
     """Return a message and a fix within `caps` if `outcome` means that a limit was reached, or else None."""
-    from quorate.model.program import CONTAINER, NATIVE, PINNED_CONTAINER
-
     if is_native and outcome == "out_of_fuel":
         return "used up its processor time", f"{more_time(view)}, or a higher --budget"
     memory, output = view.memory_bytes_max, view.output_bytes_max
-    is_jailed = is_native or view.kind in (NATIVE, CONTAINER, PINNED_CONTAINER)
+    is_jailed = is_native or view.kind in (NATIVE, *CONTAINER_KINDS)
     too_many = f", or more than {FILES_MAX:,} files (pack so many into an archive)" if is_jailed else ""
     return {
         "out_of_fuel": (f"used up its instruction limit of {view.fuel_max:,}", _more_fuel(view, caps)),
@@ -202,9 +201,8 @@ def limit_reached(view: RunTerms, caps: JobLimits, outcome: str, is_native: bool
 def _more_bytes(view: RunTerms, caps: JobLimits, limit: str, is_native: bool) -> str:
     """Return the option that raises `limit`, or other advice if WebAssembly or the network allows no more."""
     from quorate.model.network import LIMITS_MAX
-    from quorate.model.program import CONTAINER, PINNED_CONTAINER
 
-    is_container = view.kind in (CONTAINER, PINNED_CONTAINER)
+    is_container = view.kind in CONTAINER_KINDS
     allows_large = is_native or is_container
     option, unit, factor = BYTE_OPTIONS[limit]
     before, cap, in_webassembly = getattr(view, f"{limit}_max"), getattr(caps, limit), getattr(LIMITS_MAX, limit)
