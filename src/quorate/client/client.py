@@ -74,7 +74,7 @@ from quorate.client.user_text.friend_names import node_named
 from quorate.client.user_text.user_warnings import warn_if_refuted
 from quorate.crypto.checkpoints import ValidatorHistory
 from quorate.crypto.digests import body_digest
-from quorate.execute.kinds import is_large_container
+from quorate.execute.kinds import is_v3_container
 from quorate.home.config import home_folder, load_genesis
 from quorate.home.paths import FIRST_JOBS, spans_machines
 from quorate.language.host import Call
@@ -327,9 +327,9 @@ class Client(ProductNamespaces):
         except (errors.AboveCap, errors.ContradictoryOptions) as error:
             if error.field not in ("data", "memory_bytes", "output_bytes"):
                 raise
-            if (older := draft.without_large_container()) is not draft:
+            if (older := draft.without_v3_container()) is not draft:
                 return await self._fit_to_offers(older)
-            if error.field == "data" and is_large_container(draft.program):
+            if error.field == "data" and is_v3_container(draft.program):
                 error.fix = "restart your node with release 0.7.0, or pass --here"
             raise
 

@@ -13,7 +13,7 @@ from quorate.client.script_variants import ScriptVariants
 from quorate.crypto.digests import blob_digest, digest
 from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.execute.containers.task import START_VARIABLE
-from quorate.execute.kinds import is_large_container, is_revised, kind_of
+from quorate.execute.kinds import is_revised, is_v3_container, kind_of
 from quorate.execute.runtimes.published import is_preloaded
 from quorate.jobs.large_files import supports_large_results
 from quorate.market.slot_waits import SLOT_WAIT_MS
@@ -311,11 +311,11 @@ class Draft:
             for program, module in self.choices
         ] or [self]
 
-    def without_large_container(self) -> Draft:
+    def without_v3_container(self) -> Draft:
         """Return a container's draft with only the programs that release 0.6.0 knows, or this draft if it has no such
         programs or no others. For internal use.
         """
-        older = tuple(choice for choice in self.choices if not is_large_container(choice[0]))
+        older = tuple(choice for choice in self.choices if not is_v3_container(choice[0]))
         return replace(self, choices=older) if 0 < len(older) < len(self.choices) else self
 
     def note_choice(self) -> None:
@@ -397,7 +397,7 @@ class Draft:
         """
         if self.slot_wait:  # ignored, so that idempotency keys from 0.6.0 and earlier still match
             return self.without_slot_wait().fingerprint
-        if (released := self.without_large_container()) is not self:  # ignored for the same reason
+        if (released := self.without_v3_container()) is not self:  # ignored for the same reason
             return released.fingerprint
         older = tuple(choice for choice in self.choices if not is_revised(choice[0]))
         if 0 < len(older) < len(self.choices):

@@ -26,7 +26,7 @@ from quorate.errors import CohortTooLarge, ContradictoryOptions, InvalidField, P
 from quorate.execute.containers.packing import oci_archive
 from quorate.execute.containers.task import entry_version
 from quorate.execute.determinism.pinning import GLIBC_MIN
-from quorate.execute.kinds import is_large_container
+from quorate.execute.kinds import is_v3_container
 from quorate.execute.kinds.container import ContainerKind
 from quorate.model.job import JobCore
 from quorate.model.runs.workspace import RunInput
@@ -192,7 +192,7 @@ def test_what_the_pins_miss_is_named(library: str, version: str, words: str, kin
     Path("tool.tar").write_bytes(oci_archive([files], {"config": START, "architecture": "amd64"}))
     notes: list[str] = []
     start = container_start(RunRequest(program="tool.tar", repeatable=True, note=notes.append))
-    assert [program.kind for program, _ in start.choices if is_large_container(program)] == kinds
+    assert [program.kind for program, _ in start.choices if is_v3_container(program)] == kinds
     assert words in notes[0]
 
 
@@ -384,7 +384,7 @@ def test_an_older_node_gets_an_entry_that_it_knows(monkeypatch: pytest.MonkeyPat
     require_options = ContainerKind.require_options
 
     def refuse_as_released(kind: ContainerKind, core: JobCore) -> None:
-        if core.data and is_large_container(core.program):
+        if core.data and is_v3_container(core.program):
             raise ContradictoryOptions("a container cannot read data sets", field="data")
         require_options(kind, core)
 

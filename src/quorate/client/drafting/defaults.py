@@ -16,7 +16,7 @@ from quorate.client.draft import Draft, ResourceLimits
 from quorate.errors import CohortTooLarge
 from quorate.execute.containers.task import IMAGE_PATH, NEEDS_LARGE_FILES, NEEDS_NEWER_PROVIDERS
 from quorate.execute.engine import RELEASED_ENGINE
-from quorate.execute.kinds import is_large_container, kind_of
+from quorate.execute.kinds import is_v3_container, kind_of
 from quorate.execute.native.program import lock_of
 from quorate.market.bonds import DAILY_FEE_SHARE
 from quorate.market.outlier_filter import dear_above
@@ -166,7 +166,7 @@ def within_offers(draft: Draft, offers: Sequence[OfferLine], removed: Sequence[s
 
 def _refuse_large_container(draft: Draft, too_few: str) -> None:
     """Raise CohortTooLarge if the draft is a container that only newer providers can run."""
-    if all(is_large_container(variant.program) for variant in draft.variants):
+    if all(is_v3_container(variant.program) for variant in draft.variants):
         raise CohortTooLarge(f"{too_few} can run this container", field="container", fix=NEEDS_LARGE_FILES)
     if any(file.path == IMAGE_PATH for file in draft.local_files):
         raise CohortTooLarge(f"{too_few} can take its image", field="container", fix=NEEDS_NEWER_PROVIDERS)

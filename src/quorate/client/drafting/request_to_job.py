@@ -37,7 +37,7 @@ from quorate.client.script_variants import Choices, ScriptVariants
 from quorate.errors import BadScript, ContradictoryOptions, InvalidField, NotWasm, UnreadableFile
 from quorate.execute.containers.task import entry_version
 from quorate.execute.functions.task import NAME
-from quorate.execute.kinds import is_large_container
+from quorate.execute.kinds import is_v3_container
 from quorate.execute.runtimes.published import PublishedRuntime, published
 from quorate.execute.starter_packing import STARTER
 from quorate.files.file_formatting import some
@@ -389,7 +389,7 @@ def _set_container_program(request: RunRequest, runnable: Runnable, data: GivenD
         request.note(ImportantNote("while the job runs, its large files are stored unsealed on the providers' disks"))
     choices = runnable.choices
     if data.sets or find_large_demand(request):
-        choices = tuple(choice for choice in choices if is_large_container(choice[0]))
+        choices = tuple(choice for choice in choices if is_v3_container(choice[0]))
     # A draft that is submitted without `Client.fit` keeps this program, so pick the one that most providers offer.
     usual = min(choices, key=lambda choice: entry_version(choice[0].entry))
     runnable.builder.any_program(*choices).program(*usual)

@@ -18,7 +18,7 @@ from quorate.client.results.array_elements import packed, with_workspace
 from quorate.crypto.digests import digest
 from quorate.errors import InvalidField, TooLarge, UnreadableFile, UnsentFiles
 from quorate.execute.containers.task import split_off_image
-from quorate.execute.kinds import is_large_container, kind_of
+from quorate.execute.kinds import is_v3_container, kind_of
 from quorate.execute.own_files import OWN_FILES
 from quorate.execute.starter_packing import STARTER
 from quorate.model.job import INPUT_BYTES_MAX
@@ -237,7 +237,7 @@ class FileDrafts:
         if self._is_large(file) and file.local.path not in self._shared:
             builder = self._builder.with_empty_inputs(1)
             if self._request.container:
-                builder.any_program(*(choice for choice in draft.choices if is_large_container(choice[0])))
+                builder.any_program(*(choice for choice in draft.choices if is_v3_container(choice[0])))
             draft = builder.local_files(tuple(sorted((*draft.local_files, file.local)))).build()
         files = sorted((*self._given.workspace.files, *own.workspace.files), key=lambda one: one.path)
         workspace = msgspec.structs.replace(self._given.workspace, files=tuple(files))

@@ -78,6 +78,6 @@ def is_revised(program: Program) -> bool:
     return kind_of(program).is_revised(program)
 
 
-def is_large_container(program: Program) -> bool:
+def is_v3_container(program: Program) -> bool:
     """Return whether the program is a container of version 3 or later, which may have large files and data sets."""
     return is_revised(program) and kind_of(program).allows_large(program)

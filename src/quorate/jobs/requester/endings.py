@@ -254,14 +254,14 @@ def reject(state: JobState, now: Millis) -> JobStep:
         return vouchers.move_to_another_provider(state, now)
     statuses = {slot.opening.body.vote.status for slot in _list_all_slots(state) if slot.opening}
     if state.value.core.scratch_bytes and RunStatus.SCRATCH_LIMIT in statuses:
-        return _end_as_rejected(state, _describe_full_disk(state), now)
+        return _end_as_rejected(state, _describe_scratch_limit(state), now)
     reason = NO_PROOF if method_of(state.terms.proof).is_proved else NO_QUORUM
     return _end_as_rejected(
         state, NO_PANEL if state.value.core.effective_call else _add_commonest_refusal(state, reason), now
     )
 
 
-def _describe_full_disk(state: JobState) -> str:
+def _describe_scratch_limit(state: JobState) -> str:
     return (
         f"the program's files outgrew their limit of {state.value.core.scratch_bytes // MIB:,} MiB, "
         f"{SCRATCH_ENTRIES_MAX:,} files and directories or {SCRATCH_DEPTH_MAX} levels of directories, or the "
@@ -380,7 +380,7 @@ def fail_with_status(state: JobState, status: str, now: Millis) -> JobStep:
         cores = state.value.core.resources.cpu_cores
         detail += f" within its CPU share (cpu_share): --cpu-cores {cores}, or less under a provider's profile"
     if status == RunStatus.SCRATCH_LIMIT:
-        detail = _describe_full_disk(state)
+        detail = _describe_scratch_limit(state)
     if status == RunStatus.COMPILE_CLOCK:
         detail = "preparing the program took longer than providers allow for its size"
     state = replace(
