@@ -17,9 +17,9 @@ PIECE_BYTES = 60 * KIB
 """With its headers, a piece fits into one batch of Zenoh, so no hub waits in the middle of it."""
 FIRST_WINDOW_BYTES = 3 * PIECE_BYTES
 """The assignment of a small script fits into the first window, so it needs no further round trip."""
-WINDOW_BYTES_MAX = 8 * MIB
-"""This allows 1 Gbit/s at a round trip of 50 ms. The window grows only while the peer acknowledges it within
-`_QUICK_TICKS`, so a slow link never gets that much, and other messages do not wait longer behind it."""
+WINDOW_BYTES_MAX = 4 * MIB
+"""The largest send buffer that Linux gives a socket by default; Zenoh would drop what does not fit. The window grows
+only while the peer acknowledges it within `_QUICK_TICKS`, so a slow link never gets that much."""
 _PIECES_PER_ANSWER = 8
 _QUICK_TICKS = 2
 _SLOW_TICKS = 6
@@ -37,6 +37,8 @@ class PacedStream(Stream):
         self._piece_bytes = piece_bytes
         self._window_bytes = FIRST_WINDOW_BYTES
         self._is_near_limit = False
+        self._resent_until = 0
+        """The number of the last frame that the previous round retransmitted, if later frames had to wait, or else 0."""
         self._waiting: deque[bytes] = deque()
         self._waiting_bytes = 0
         self._offset = 0
@@ -114,17 +116,20 @@ class PacedStream(Stream):
             super().probe()  # its answer opens the window again
 
     def _end_round(self, *, has_lost: bool) -> None:
-        if has_lost or self._unanswered_ticks > _SLOW_TICKS:
+        # The peer discards all frames after a lost one. Sending them again may take several rounds, but is one loss.
+        is_new_loss = has_lost and not 0 < self._resent_until <= self._let_go
+        self._resent_until = 0
+        if is_new_loss or self._unanswered_ticks > _SLOW_TICKS:
             self._window_bytes = max(PIECE_BYTES, self._window_bytes // 2)
             self._is_near_limit = True
-        elif self._waiting and self._unanswered_ticks <= _QUICK_TICKS:
+        elif self._waiting and not has_lost and self._unanswered_ticks <= _QUICK_TICKS:
             growth_bytes = PIECE_BYTES if self._is_near_limit else self._window_bytes
             self._window_bytes = min(WINDOW_BYTES_MAX, self._window_bytes + growth_bytes)
         self._unanswered_ticks = 0
         if has_lost and self._kept[0][0] != FrameKind.MESSAGE and self._piece_bytes() > PIECE_BYTES:
             self.discard()  # the peer was downgraded to a release that would never accept this piece
-        elif has_lost:
-            self._send_again(self._window_bytes)
+        elif has_lost and (last := self._send_again(self._window_bytes)) < self._sent:
+            self._resent_until = last
 
     def _join(self, kind: int, piece: bytes) -> bytes | None:
         """Return the message that this piece completes. A piece without its beginning is dropped."""

@@ -133,14 +133,16 @@ class Stream:
         if has_lost:
             self._send_again(KEPT_BYTES_MAX)
 
-    def _send_again(self, bytes_max: int) -> None:
+    def _send_again(self, bytes_max: int) -> int:
+        """Retransmit the oldest messages, and return the number of the last one that was retransmitted."""
         self._copy_bytes = max(self._copy_bytes, COPY_BYTES_MIN)
         for number, (kind, message) in enumerate(self._kept, self._let_go + 1):
             self._frame(kind, number, message)
             self._copy_bytes = max(0, self._copy_bytes - _HEAD.size - len(message))
             bytes_max -= _HEAD.size + len(message)
             if not self._copy_bytes or bytes_max <= 0:
-                break
+                return number
+        return self._sent
 
     def _earn(self, size_bytes: int) -> None:
         self._copy_bytes = min(self._copy_bytes + COPIES * size_bytes, COPIES * KEPT_BYTES_MAX)

@@ -63,7 +63,7 @@ def test_the_window_follows_the_speed_of_the_peer():
     assert (counts[:3], counts[-1]) == ([6, 12, 24], 13)
 
 
-@pytest.mark.parametrize(("ticks", "window_bytes"), [(0, 8 * MIB), (3, FIRST_WINDOW_BYTES)])
+@pytest.mark.parametrize(("ticks", "window_bytes"), [(0, 4 * MIB), (3, FIRST_WINDOW_BYTES)])
 def test_only_a_quick_peer_gets_a_window_that_fills_a_long_link(ticks, window_bytes):
     pair = PacedPair()
     for _ in range(28):
@@ -75,6 +75,23 @@ def test_only_a_quick_peer_gets_a_window_that_fills_a_long_link(ticks, window_by
         pair.carry()
         largest_bytes = max(largest_bytes, pair.one.kept_bytes)
     assert window_bytes <= largest_bytes <= window_bytes + 2 * PIECE_BYTES
+
+
+def test_one_lost_piece_halves_the_window_once():
+    pair = PacedPair()
+    for _ in range(28):
+        pair.one.send(bytes(MIB))
+    for _ in range(6):
+        pair.carry()
+    del pair.there[0]
+    counts = []
+    for _ in range(6):
+        pair.carry()
+        counts.append(pair.count_pieces())
+    assert min(counts) * PIECE_BYTES >= 2 * MIB - PIECE_BYTES
+    assert max(counts) * PIECE_BYTES < 3 * MIB
+    pair.drain()
+    assert len(pair.got) == 28
 
 
 def test_an_earlier_release_gets_whole_messages():
