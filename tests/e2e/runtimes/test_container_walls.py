@@ -118,6 +118,14 @@ def test_only_a_new_log_without_a_vote_names_what_was_left_out(
     assert done.log == b"left out of the result: 1 links, pipes, or names that a result cannot have\n" + names
 
 
+def test_a_vote_on_files_covers_an_input_that_is_rewritten_with_the_same_bytes(writable: Machine) -> None:
+    task = writable.task("echo same > sorted.txt; : >> kept.txt")
+    files = (RunFile("kept.txt", b"same\n"), RunFile("sorted.txt", b"same\n"))
+    workspace = msgspec.structs.replace(task.workspace, files=files, vote_on=("*.txt",))
+    done = writable.runner.run(writable.containers.run(msgspec.structs.replace(task, workspace=workspace)))
+    assert done.files == files[1:]
+
+
 def test_a_vote_on_files_fails_if_a_pattern_names_what_was_left_out(writable: Machine) -> None:
     task = writable.task("mkdir out tmp; : > out/a.bam; : > tmp/c.bam; ln -s /tmp/b out/b.bam; ln -s /tmp/b other")
     vote_on = ("out/*.bam", "out/a.bam", "tmp/*.bam")

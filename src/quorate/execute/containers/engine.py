@@ -221,6 +221,7 @@ def container_command(task: ContainerTask, image: ImageUnpacked) -> JailCommand:
         has_writable_root=task.version >= 3,
         is_log_voted=task.profile == REPEATABLE and not task.workspace.vote_on,
         disk_folder=choose_disk_folder(task, task.started_ms) if task.version >= 3 else "",
+        returns_rewritten=bool(task.workspace.vote_on),  # an earlier result may be among the inputs
     )
     if not task.is_pinned:
         return command

@@ -28,6 +28,7 @@ from quorate.execute.native.local_files import (
 )
 from quorate.execute.packages.cache import SPARE_BYTES, locked
 from quorate.execute.packages.tree_cache import deleted_meanwhile
+from quorate.execute.sandbox.command import LARGE_INPUT_DATE_S
 from quorate.execute.worker_jail import NOBODY
 from quorate.files.shared_folders import is_of_other_machine, mark_of_machine
 from quorate.model.job_parts.dataset import DataSet, block_count
@@ -35,7 +36,6 @@ from quorate.model.runs.large_files import LocalFile
 
 LINGER_S = 1.0
 """How long the files are kept after a run, so that the next element of an array can reuse them."""
-DATE_S = 1_000_000_000  # the fixed modification time of the decrypted files
 
 _Inputs: TypeAlias = tuple[tuple[DataSet, ...], tuple[LocalFile, ...]]
 
@@ -212,7 +212,7 @@ class _PlainCopy:
         """Normalize modes and timestamps, so that they are the same at every provider, and set the owner."""
         for path in self.folder.rglob("*"):
             path.chmod(0o755 if path.is_dir() else 0o444)
-            os.utime(path, (DATE_S, DATE_S))
+            os.utime(path, (LARGE_INPUT_DATE_S, LARGE_INPUT_DATE_S))
         if self._owner != os.geteuid():
             os.chown(self.folder, self._owner, self._owner)
 

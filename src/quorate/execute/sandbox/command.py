@@ -24,6 +24,8 @@ PINNED_OPEN_FILES_MAX = 1024
 """A shell's usual limit, for runs with `is_pinned`. Other runs keep the lower one, to vote like older providers."""
 GUEST_ID = 1000
 """The uid and gid that a command sees."""
+LARGE_INPUT_DATE_S = 1_000_000_000
+"""The modification time of every large input."""
 
 
 class JailMount(msgspec.Struct, frozen=True):

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from quorate.execute.sandbox import scratch
-from quorate.execute.sandbox.command import JailCommand
+from quorate.execute.sandbox.command import LARGE_INPUT_DATE_S, JailCommand
 from quorate.execute.sandbox.result_scan import store_large_files
 from quorate.files.job_paths import name_of
 from quorate.model.runs.large_files import INLINE_TOTAL_BYTES_MAX, LARGE_RESULTS_FILE, select_large_paths
@@ -128,6 +128,8 @@ def _is_written(command: JailCommand, status: os.stat_result) -> bool:
     This applies only with `command.returns_rewritten`. A file was written if its modification time is neither the
     initial time of inputs, nor in the far future, where the determinism shim stores times that a program sets itself.
     """
+    if command.inputs_layer and status.st_mtime_ns == LARGE_INPUT_DATE_S * 10**9:
+        return False  # The overlay has copied a large input, but nothing was written to it.
     is_set_by_kernel = status.st_mtime_ns != command.started_ms // 1000 * 10**9 and status.st_mtime_ns < _SET_BY_SHIM_NS
     return command.returns_rewritten and is_set_by_kernel
 
