@@ -145,3 +145,6 @@ def test_a_pattern_of_vote_on_that_the_shell_has_expanded_is_refused(tmp_path, m
             split_arguments(["run", *line.split()])
     for line in ("--container t.tar --vote-on a.txt -- cat b.txt", "--vote-on a.txt fit.py"):
         assert split_arguments(["run", *line.split()]) == ["run", *line.split()]
+    (tmp_path / "fit.py").write_text("import sys; print(sys.argv)")
+    for line in ("fit.py --vote-on a.txt b.txt", "--vote-on fit.py fit.py", "--vote-on=a.txt b.txt"):
+        assert split_arguments(["run", *line.split()])[-1] == line.split()[-1]

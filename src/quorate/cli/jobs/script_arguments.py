@@ -77,10 +77,10 @@ def split_arguments(given: list[str]) -> list[str]:
     if at is None:
         return given
     subcommand = given[at]
-    _refuse_expanded_pattern(given, subcommand)
     known = _options_of(subcommand)
     if not re.search("--privacy[= ]shares", " ".join(given)):
         known = {name: takes_value for name, takes_value in known.items() if name not in _ONLY_ON_SHARES}
+    _refuse_expanded_pattern(given[at + 1 :], known, subcommand)
     known_later = {name: takes_value for name, takes_value in known.items() if not _is_late(name, subcommand)}
     if not (command := _command(given, at + 1, known, known_later)):
         return given
@@ -211,18 +211,21 @@ def _refuse_late_options(command: Command, subcommand: str) -> None:
         raise WrongUsage(f"Unknown option: {late.partition('=')[0]}", subcommand, fix=fix)
 
 
-def _refuse_expanded_pattern(given: list[str], subcommand: str) -> None:
+def _refuse_expanded_pattern(given: list[str], known: Mapping[str, bool], subcommand: str) -> None:
     """Raise WrongUsage if the shell seems to have expanded a pattern of --vote-on. Its second match would otherwise
     become the program, or an argument of the image's entry point."""
     own = given[: given.index("--")] if "--" in given else given
     has_own_command = "--" in given and any(word.partition("=")[0] == "--container" for word in own)
-    for option, pattern, word in zip(own, own[1:], own[2:], strict=False):
-        if option.replace("_", "-") != "--vote-on" or word.startswith("-"):
-            continue
-        are_alike = os.path.splitext(pattern)[1] == os.path.splitext(word)[1]
-        if has_own_command or (are_alike and os.path.lexists(pattern) and os.path.lexists(word)):
-            fix = "put each pattern in quotes, with its own option: --vote-on 'out/*.csv' --vote-on fit.txt"
-            raise WrongUsage(f"--vote-on takes one pattern, but {word} follows {pattern}", subcommand, fix=fix)
+    head = list(itertools.takewhile(lambda item: item.option, _items(own, known)))
+    following = own[len(_words(head)) :]
+    if not head or head[-1].option != "--vote-on" or len(head[-1].words) == 1 or not following:
+        return
+    pattern, word = head[-1].words[1], following[0]
+    are_alike = word != pattern and os.path.splitext(pattern)[1] == os.path.splitext(word)[1]
+    are_matches = are_alike and os.path.lexists(pattern) and os.path.lexists(word)
+    if not word.startswith("-") and (has_own_command or are_matches):
+        fix = "put each pattern in quotes, with its own option and an equals sign: --vote-on='out/*.csv'"
+        raise WrongUsage(f"--vote-on takes one pattern, but {word} follows {pattern}", subcommand, fix=fix)
 
 
 def _refuse_words_after_step(command: Command, subcommand: str) -> None:
