@@ -52,7 +52,7 @@ def test_the_option_that_a_split_vote_prints_gets_an_agreement(net: Network, tmp
     ) in done.stderr
     assert ((tmp_path / "out/answer").read_text(), (tmp_path / "run.log").read_text()) == ("42\n", "mine")
     assert len({(rest / name).read_text() for name in ("stdout.txt", "stderr.txt", "files/run.log")}) == 1
-    job = rest.name.removeprefix("unchecked-")
+    job = rest.name.removeprefix("unchecked-job-")
     assert json.loads(quorate(net.home, "logs", job, "--json").stdout)["unchecked"]
     with dashboard(net.home) as pages:
         shown = pages.read(f"/jobs/{net.client().status(job).job}")

@@ -132,14 +132,14 @@ def test_unchecked_files_replace_nothing_and_follow_no_link(tmp_path: Path, monk
         assert "is a link" in keep_unchecked(result.unchecked, None, "", "link").problem
 
     work = tmp_path / "work"
-    (work / "rest/files").mkdir(parents=True)
-    (work / "link").symlink_to(tmp_path)
-    for own in ("notes.txt", "rest/files/notes.txt"):
+    (work / "job-rest/files").mkdir(parents=True)
+    (work / "job-link").symlink_to(tmp_path)
+    for own in ("notes.txt", "job-rest/files/notes.txt"):
         (work / own).write_bytes(b"mine")
     monkeypatch.chdir(work)
     play_job(examine, planted)
     planted_files = [path for path in tmp_path.rglob("*") if path.is_file() and path.read_bytes() == b"planted"]
-    assert planted_files == [work / "rest/files/notes.1.txt"]
+    assert planted_files == [work / "job-rest/files/notes.1.txt"]
 
 
 def test_no_match_is_a_voted_and_paid_failure_that_names_what_was_written() -> None:

@@ -38,7 +38,7 @@ class PacedStream(Stream):
         self._window_bytes = FIRST_WINDOW_BYTES
         self._is_near_limit = False
         self._resent_until = 0
-        """The number of the last frame that the previous round retransmitted, if later frames had to wait, or else 0."""
+        """The last frame that the previous round retransmitted, if later frames had to wait, or else 0."""
         self._waiting: deque[bytes] = deque()
         self._waiting_bytes = 0
         self._offset = 0

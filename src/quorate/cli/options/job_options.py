@@ -275,7 +275,7 @@ class JobOptions(TableOptions):
     glibc."""
     vote_on: Annotated[tuple[str, ...], Parameter(group=CHECKED), FOR_NAMED_VOTES] = ()
     """Vote only on the exit code and on the files that match this pattern, such as 'out/*.bam', for a container or a
-    native script. All other output comes from one provider, and is saved in unchecked-JOB/. It implies --repeatable.
+    native script. All other output comes from one provider, and is saved in unchecked-job-ID/. It implies --repeatable.
     Repeatable; put it before PROGRAM."""
     same_processor: Annotated[bool, Parameter(group=CHECKED), Scope(ONE_JOB | Mode.EACH)] = False
     """Use only providers whose processors are from one vendor, for a native script whose last digits depend on the

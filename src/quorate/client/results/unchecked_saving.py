@@ -24,7 +24,7 @@ class SavedUnchecked(NamedTuple):
     problem: str = ""
 
     def describe(self) -> str:
-        """Return a phrase such as `the log and 1 other file are one provider's, and unchecked, in unchecked-3fa2/`."""
+        """Return a phrase such as `the log and 1 other file are one provider's, and unchecked, in DIRECTORY/`."""
         unchecked = self.unchecked
         if unchecked.is_missing:
             return ""
@@ -68,10 +68,10 @@ class SavedUnchecked(NamedTuple):
 
 def keep_unchecked(unchecked: Unchecked, out: Path | None, prefix: str, job: str) -> SavedUnchecked:
     """Save the unchecked part in a directory of its own, which is in `out` or else in the current directory. Its path
-    is `prefix` and the start of the job's id. A local run has no `job`, and gets the first free number."""
+    is `prefix`, `job-` and the start of the job's id. A local run has no `job`, and gets the first free number."""
     root = out or Path()
     numbered = (f"{prefix}here-{number}" for number in count(1))
-    name = prefix + job[:8] if job else next(name for name in numbered if not os.path.lexists(root / name))
+    name = f"{prefix}job-{job[:8]}" if job else next(name for name in numbered if not os.path.lexists(root / name))
     folder = root / name
     try:
         return SavedUnchecked(unchecked, folder, save_unchecked(unchecked, out, f"{name}/"))
