@@ -292,6 +292,12 @@ def test_a_writable_root_opens_no_way_out(writable: Machine) -> None:
     assert b"rw,nosuid,nodev" in mount
 
 
+def test_a_run_reports_a_read_only_root_only_if_it_has_one(jail: Machine) -> None:
+    done = jail.run(": > /written")
+    assert (done.status == "success") == (jail.version == 3)
+    assert set(LAYERS) - set(done.layers) == ({"read_only_root"} if jail.version == 3 else set())
+
+
 def test_no_change_of_the_root_reaches_the_next_job(writable: Machine) -> None:
     look = "cat /etc/ld.so.preload /etc/passwd; ls -l /bin /etc /var/tmp | busybox cut -c 1-10,57-"
     before = writable.run(look)

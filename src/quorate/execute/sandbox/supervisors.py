@@ -78,8 +78,11 @@ class JailSupervisors:
             fuel = min(command.limits.fuel * self.slowdown, FUEL_MAX)
             limits = msgspec.structs.replace(command.limits, run_ms=run_ms, fuel=fuel)
             command = msgspec.structs.replace(command, limits=limits)
+        layers = self.layers
+        if command.has_writable_root:  # a receipt lists these layers, so they must be true of this run
+            layers = tuple(layer for layer in layers if layer != "read_only_root")
         if self.delegated_group is None:
-            return msgspec.structs.replace(await self._run(base, command, watch, None, handles), layers=self.layers)
+            return msgspec.structs.replace(await self._run(base, command, watch, None, handles), layers=layers)
         with cgroups.run_group(self.delegated_group, command) as group:
             try:
                 done = await self._run(base, command, watch, group, handles)
@@ -88,7 +91,7 @@ class JailSupervisors:
                     raise
             if cgroups.ran_out_of_memory(group):
                 done = Execution(status=RunStatus.MEMORY_LIMIT, cpu_ms=cgroups.cpu_ms(group))
-        return msgspec.structs.replace(done, layers=(*self.layers, "cgroup"))
+        return msgspec.structs.replace(done, layers=(*layers, "cgroup"))
 
     @cached_property
     def delegated_group(self) -> Path | None:
