@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from typing import Any
 
 import pytest
@@ -15,6 +16,7 @@ from tests.world.simulation.world import World
 from quorate.errors import JobFailed, JobRejected
 from quorate.execute.native.editions import NEWEST_EDITION
 from quorate.execute.native.program import NO_PACKAGES, native_program
+from quorate.market.local_reputation import STRANGER
 from quorate.model.program import NATIVE_DISK
 from quorate.model.units import MIB, JobId
 
@@ -71,6 +73,18 @@ def test_a_provider_that_alone_misses_the_limit_is_not_outvoted() -> None:
     world = play_disks(story, range(3), providers=4)
     assert not only_job(world).verdict.accepted
     assert paid(world).total() == 4
+
+
+@pytest.mark.parametrize(("full", "lowered"), [(1, 1), (3, 0), (4, 0)])
+def test_the_limit_lowers_a_local_score_only_if_others_finish_the_job(full: int, lowered: int) -> None:
+    async def story(world: World) -> None:
+        with contextlib.suppress(JobFailed, JobRejected):
+            await run_on_disk(world)
+        await world.customers[0].wait_settled(only_job(world).job_id.hex())
+        score = world.nodes[0].role.experience.load_scores(only_job(world).value.core)
+        assert sum(score(f"operator-{number}") < STRANGER for number in range(4)) == lowered
+
+    play_disks(story, range(full), providers=4)
 
 
 def test_a_spot_check_repeats_a_job_with_its_disk_and_the_scope_of_its_vote() -> None:
