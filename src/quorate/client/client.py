@@ -329,8 +329,10 @@ class Client(ProductNamespaces):
                 raise
             if (older := draft.without_v3_container()) is not draft:
                 return await self._fit_to_offers(older)
-            if error.field == "data" and is_v3_container(draft.program):
-                error.fix = "restart your node with release 0.7.0, or pass --here"
+            if error.message == "a container cannot read data sets" and is_v3_container(draft.program):
+                message = "your node is too old for a container with data sets or large files"
+                fix = "restart your node with release 0.7.0, or pass --here"
+                raise type(error)(message, field=error.field, fix=fix) from None
             raise
 
     async def _fit_to_offers(self, draft: Draft) -> Fitted:

@@ -172,7 +172,7 @@ def test_a_missing_tag_and_plain_http_are_refused(public: Registry, proxy: Proxy
     public.push("forbidden", "1", make_image("first"))
     with pytest.raises(PolicyRefused, match=r"the registry does not have .*/forbidden:2"):
         draft(f"{proxy.host}/forbidden:2")
-    with pytest.raises(PolicyRefused, match="does not use HTTPS"):
+    with pytest.raises(PolicyRefused, match=rf"does not use HTTPS.*certs\.d/{public.host}/ca\.crt"):
         draft(f"{public.host}/tool:1")
 
 

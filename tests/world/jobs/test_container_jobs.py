@@ -393,7 +393,7 @@ def test_an_older_node_gets_an_entry_that_it_knows(monkeypatch: pytest.MonkeyPat
         assert entry_version((await client.fit(small)).draft.program.entry) == 3
         monkeypatch.setattr(ContainerKind, "require_options", refuse_as_released)
         assert entry_version((await client.fit(small)).draft.program.entry) == 2
-        with pytest.raises(ContradictoryOptions, match="restart your node"):
+        with pytest.raises(ContradictoryOptions, match=r"node is too old .* or large files; fix: restart your node"):
             await client.fit(large)
 
     play(story, providers=1)

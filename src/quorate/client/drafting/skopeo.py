@@ -34,7 +34,8 @@ _FAILURES: tuple[tuple[str, type[QuorateError], str, str], ...] = (
         "http response to https client|x509:",
         PolicyRefused,
         "the registry of {name} does not use HTTPS with a trusted certificate",
-        "add its certificate to ~/.config/containers/certs.d, or mark it as insecure in registries.conf",
+        "save its CA's certificate as ~/.config/containers/certs.d/{host}/ca.crt, or mark it as insecure in "
+        "registries.conf",
     ),
     (
         "image rejected|trust policy|is blocked in",
@@ -107,9 +108,12 @@ class Skopeo:
         # A repository that is called `forbidden`, for example, must not decide which error is reported.
         repository = re.split("[:@]", name.partition("/")[2] or name)[0]
         text = re.sub(rf"(?<=/){re.escape(repository)}\b", "", log).lower()
+        first, slash, _ = name.partition("/")
+        host = first if slash and re.search("[.:]|^localhost$", first) else "HOST"  # a short name has no host
         for pattern, kind, message, fix in _FAILURES:
             if re.search(pattern, text):
-                return kind(message.format(name=name), field=FIELD, fix=fix.format(name=name, cache=self._cache))
+                advice = fix.format(name=name, host=host, cache=self._cache)
+                return kind(message.format(name=name), field=FIELD, fix=advice)
         return WorldError(f"skopeo could not pull {name}", field=FIELD, fix=_SEE_DETAILS.format(name=name))
 
 
