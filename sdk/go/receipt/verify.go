@@ -134,6 +134,7 @@ func (e *exam) result() string {
 			needed = fmt.Sprintf(", %d of %d needed", e.method.Least(), e.method.Replicas)
 		}
 		said = fmt.Sprintf("%s: %d equal claim(s)%s, in round %d", e.Verdict.Vote.Status, len(last.Agreed), needed, last.Round)
+		said += when(e.job.Core.VotesOnFiles, "; only the exit code and the named files are covered")
 	}
 	switch {
 	case e.settled == nil || e.settled.Accepted == e.Verdict.Accepted:

@@ -72,6 +72,7 @@ HERE = WayLine(
 )
 CHECK_COSTS = "a check is free if your machine can run the job; if not, it costs one or two more jobs"
 PRICE_CHOOSES = "In an auction the price decides: anyone who wants to be a provider of your job only has to bid lowest."
+NAMED_FILES_ONLY = "only the exit code and the named files are voted on; all other output is unchecked"
 SPLIT_IS_PAID = (
     "If the providers disagree, you pay for the commonest results of one round, and learn where they differ."
 )
@@ -177,13 +178,13 @@ def build_local_quote(core: JobCore) -> Quote:
 
 
 def _describe_checks(core: JobCore) -> tuple[str, ...]:
-    """Return sentences on how the owner verifies the result by rerunning the job, and what that costs.
-
-    Return () if the job's proof method does not work that way.
+    """Return sentences on how the owner verifies the result by rerunning the job, and what that costs, if its proof
+    method works that way. Add one if the job's vote is limited to named files.
     """
     method = method_of(core.proof)
     compared = kind_of(core.program).compared(core.program)
-    return (method.meaning, f"compared: {compared}", CHECK_COSTS) if method.is_checked_by_owner else ()
+    by_owner = (method.meaning, f"compared: {compared}", CHECK_COSTS) if method.is_checked_by_owner else ()
+    return (*by_owner, NAMED_FILES_ONLY) if core.votes_on_files else by_owner
 
 
 def _build_unpriced_quote(found: NoMatch, common: Mapping[str, Any]) -> Quote:

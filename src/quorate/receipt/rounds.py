@@ -159,7 +159,9 @@ def check_verdict(parsed: ParsedReceipt) -> str:
     proof = parsed.agreement.proof
     agreed = len(expected.rounds[-1].agreed)
     threshold_text = f", {method_of(proof).least} of {proof.replicas} needed" if proof.replicas > 1 else ""
-    return f"{expected.vote.status}: {agreed} equal claim(s){threshold_text}, in round {expected.rounds[-1].round}"
+    scope = "; only the exit code and the named files are covered" if parsed.job.core.votes_on_files else ""
+    last_round = expected.rounds[-1].round
+    return f"{expected.vote.status}: {agreed} equal claim(s){threshold_text}, in round {last_round}{scope}"
 
 
 def check_delivery(parsed: ParsedReceipt) -> str:

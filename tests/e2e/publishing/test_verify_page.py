@@ -313,6 +313,8 @@ def test_the_page_finds_a_bundle_in_an_archive_or_offers_a_choice(page):
     page.click("button:has-text('b.zip')")
     assert await_outcome(page) == "invalid"
     assert [choose(page, data) for data in (b"%PDF", packed({"paper.pdf": b""}))] == ["no_bundle"] * 2
+    assert choose(page, b'{"format": "quorate receipt 1"}', "receipt.json") == "no_bundle"
+    assert "receipt of a job, check it with the command quorate verify" in page.inner_text("#verdict")
 
 
 def test_large_files_are_not_checked_until_the_reader_chooses_them(page, tmp_path):

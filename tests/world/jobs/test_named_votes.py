@@ -15,6 +15,7 @@ from tests.world.simulation.guests import NAMED_FILE_CONTENT
 from tests.world.simulation.world import World
 
 from quorate.cli.jobs import logs
+from quorate.cli.jobs.explain_output import print_short_quote
 from quorate.cli.jobs.live_log import LiveLog
 from quorate.cli.options.global_options import OutputOptions
 from quorate.client.formatting.run_endings import find_run_error
@@ -71,13 +72,24 @@ def test_members_agree_on_the_named_files_and_one_of_them_supplies_the_rest(chan
         assert (await client.wait_settled(result.job)).vote_line == "4 of 4 agree on the named files"
         receipt = await client.receipt(result.job)
         assert CARRIED["named_files"] in receipt.trust
-        assert check(receipt, network=client.parties.network).outcome == "valid"
+        report = check(receipt, network=client.parties.network)
+        assert report.outcome == "valid"
+        assert report.line.endswith("; only the exit code and the named files are covered")
         silent = tuple(line for line in receipt.trust if line != CARRIED["named_files"])
         assert check(replace(receipt, trust=silent), network=client.parties.network).outcome == "invalid"
         if "private" in changes:
             check_result(receipt, result.canonical())
 
     assert paid(play_job(examine, **changes)) == {"price": 4}
+
+
+def test_a_short_quote_says_that_only_the_named_files_are_voted_on(capsys: pytest.CaptureFixture[str]) -> None:
+    async def story(world: World) -> None:
+        for changes in ({}, voting_on("out")):
+            print_short_quote(await world.customers[0].quote(draft_in(world, **changes)))
+            assert ("only the exit code and the named files are voted on" in capsys.readouterr().out) == bool(changes)
+
+    play_scripts(story)
 
 
 def test_the_final_log_line_and_the_downloads_are_marked_as_unchecked(capfd: pytest.CaptureFixture[str]) -> None:

@@ -55,7 +55,8 @@ export function faultBanner(name: string, fault: unknown): Banner {
 export function choiceBanner(name: string, candidates: readonly string[], choose: (index: number) => void): Banner {
   if (!candidates.length) {
     const reason = "Nothing was judged. A bundle has the files recipe.json and outcome.json, and none was found here.";
-    return { outcome: "no_bundle", children: [header("no_bundle", name, reason)] };
+    const advice = "If this is the receipt of a job, check it with the command quorate verify.";
+    return { outcome: "no_bundle", children: [header("no_bundle", name, reason, advice)] };
   }
   const buttons = pagedList(candidates, (candidate, index) => {
     const button = element("button", nameElement(candidate));

@@ -6882,12 +6882,13 @@ export interface Quotas {
  * wrong result accepted. privacy: The privacy tiers, for comparison. proof: The proof methods, for comparison.
  * sentences: A summary of the quote, for people. removed: Why other providers were excluded. session: For a job on
  * secret shares, the bytes and rounds that the operators exchange. is_here: Whether your own node would run the job.
- * checks: Sentences that describe the spot checks. ways: The ways to buy the job, for comparison. proving_least_micro:
- * The part of `least_micro` that pays for a proof of the run. proving_most_micro: The part of `most_micro` that pays
- * for a proof of the run. surety_micro: How much the bond that the job specifies exceeds `bond_micro`.
- * bond_fees_micro: What that additional bond costs, on top of the escrow. seals_program: Whether the compiled program
- * or the model is encrypted. A script is part of the input instead. wait: Whether the job would wait for a slot, and
- * for about how long. It is None if the providers have not said so, as on networks before protocol 14.
+ * checks: Sentences that describe the spot checks, and a vote that is limited to named files. ways: The ways to buy
+ * the job, for comparison. proving_least_micro: The part of `least_micro` that pays for a proof of the run.
+ * proving_most_micro: The part of `most_micro` that pays for a proof of the run. surety_micro: How much the bond that
+ * the job specifies exceeds `bond_micro`. bond_fees_micro: What that additional bond costs, on top of the escrow.
+ * seals_program: Whether the compiled program or the model is encrypted. A script is part of the input instead. wait:
+ * Whether the job would wait for a slot, and for about how long. It is None if the providers have not said so, as on
+ * networks before protocol 14.
  */
 export interface Quote {
   readonly error: string;

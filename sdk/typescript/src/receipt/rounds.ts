@@ -93,7 +93,8 @@ export function checkVerdict(exam: Exam): string {
   if (!verdict.vote) return `no result: ${verdict.reason}`;
   const { agreed, round } = verdict.rounds.at(-1)!;
   const asked = proof.replicas > 1 ? `, ${methodOf(proof).least} of ${proof.replicas} needed` : "";
-  return `${verdict.vote.status}: ${agreed.length} equal claim(s)${asked}, in round ${round}`;
+  const scope = exam.job().core.votes_on_files ? "; only the exit code and the named files are covered" : "";
+  return `${verdict.vote.status}: ${agreed.length} equal claim(s)${asked}, in round ${round}${scope}`;
 }
 
 /** Step 9 has checked the signer and the agreement of each acknowledgement. */

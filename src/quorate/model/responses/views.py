@@ -497,7 +497,7 @@ class Quote(msgspec.Struct, frozen=True, kw_only=True):
         removed: Why other providers were excluded.
         session: For a job on secret shares, the bytes and rounds that the operators exchange.
         is_here: Whether your own node would run the job.
-        checks: Sentences that describe the spot checks.
+        checks: Sentences that describe the spot checks, and a vote that is limited to named files.
         ways: The ways to buy the job, for comparison.
         proving_least_micro: The part of `least_micro` that pays for a proof of the run.
         proving_most_micro: The part of `most_micro` that pays for a proof of the run.
