@@ -208,6 +208,16 @@ async def test_a_fetched_set_goes_after_a_week_or_when_the_disk_fills(room: Room
     assert room.on_disk() == "a"
 
 
+async def test_idle_sets_make_room_for_the_files_of_a_run(room: Room, monkeypatch: pytest.MonkeyPatch) -> None:
+    await room.fetch("abc")
+    monkeypatch.setattr(ChunkFolder, "free_bytes", lambda _: (3 - len(room.on_disk())) * SIZE)
+    room.needed.append(USES["a"])
+    await room.data.make_room(SIZE)
+    assert room.on_disk() == "ac"
+    await room.data.make_room(10 * SIZE)
+    assert room.on_disk() == "a"
+
+
 async def test_a_set_goes_with_its_last_holder(room: Room) -> None:
     await room.hold("a", b"ann")
     await room.hold("a", b"ben")

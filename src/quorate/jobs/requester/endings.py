@@ -265,7 +265,8 @@ def _describe_scratch_limit(state: JobState) -> str:
     return (
         f"the program's files outgrew their limit of {state.value.core.scratch_bytes // MIB:,} MiB, "
         f"{SCRATCH_ENTRIES_MAX:,} files and directories or {SCRATCH_DEPTH_MAX} levels of directories, or the "
-        "providers' free disk space; fix: write less; for more space, pass a higher --storage-mib"
+        "providers' free disk space; fix: write less or pass a higher --storage-mib; if the files are within these "
+        "limits, the providers' disks are full, so try again later"
     )
 
 

@@ -398,6 +398,15 @@ class DataStore:
             except WorldError as error:
                 log.warning("a data set could not be deleted; the next cleanup will retry: %s", error)
 
+    async def make_room(self, size_bytes: int) -> None:
+        """Remove idle sets until the disk has `size_bytes` free for a run's files, or none is left."""
+        async with self._changing:
+            try:
+                while self.chunks.free_bytes() < size_bytes and (idle := self._list_idle()):
+                    await self._remove(self._of_largest_user(idle, self._bytes_of)[0])
+            except WorldError as error:
+                log.warning("a data set could not be deleted to make room for a run: %s", error)
+
     def _should_evict(self, data: Digest) -> bool:
         return self.sets[data].until_ms <= self._clock.now_ms() or self._room(is_for_others=True) < 0
 
