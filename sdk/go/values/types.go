@@ -6274,6 +6274,16 @@ type ReservationWish struct {
 	MemoryBytes  int64    `json:"memory_bytes"`
 }
 
+// The large files of a result, as a data set at the node. `digest` is empty until a member has listed the chunks, and
+// `chunks` has their digests once none is missing. `is_confirmed` is true if most of the agreeing members have sent
+// this list.
+type ResultData struct {
+	Digest        string   `json:"digest"`
+	Chunks        []string `json:"chunks"`
+	MissingChunks int64    `json:"missing_chunks"`
+	IsConfirmed   bool     `json:"is_confirmed"`
+}
+
 // A request to rewind a case to `step`. It names the current `attempt`, so that a retry does not rewind twice.
 type RewindOrder struct {
 	Case    string `json:"case"`

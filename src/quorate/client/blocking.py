@@ -147,6 +147,8 @@ class Quorate(BlockingNamespaces[Client]):
     blame = blocking(Client.blame)
 
     add_data = blocking(Client.add_data)
+    add_result_data = blocking(Client.add_result_data)
+    remove_large_files = blocking(Client.remove_large_files)
     data = blocking(Client.data)
     take_data = blocking(Client.take_data)
     list_data = blocking(Client.list_data)

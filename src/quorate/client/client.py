@@ -39,6 +39,7 @@ from quorate.api.endpoints import (
     operations,
     require_job_id,
 )
+from quorate.api.endpoints.jobs import release_result
 from quorate.client import wall_clock
 from quorate.client.checks.draw_verifier import DrawVerifier
 from quorate.client.draft import Draft
@@ -47,7 +48,7 @@ from quorate.client.drafting.offered_limits import choose_scratch, raise_to_offe
 from quorate.client.drafting.runtime_choice import in_webassembly
 from quorate.client.drafting.sold_functions import as_sold, depends_on_build, with_one_build
 from quorate.client.hooks.job_hook import ATTEMPTS, OnSubmitted
-from quorate.client.keys.keyring import USER, Keyring, keyring_of
+from quorate.client.keys.keyring import USER, Keyring, keyring_of, require_data_name
 from quorate.client.keys.sealing import Parties
 from quorate.client.node_address import api_client_for
 from quorate.client.payments.money import VALID_MS, account_named, checked_amount, order_of
@@ -1022,6 +1023,43 @@ class Client(ProductNamespaces):
             progress: Called with the step (reading, sealing or sending), the bytes done and the total bytes.
         """
         return await self._data.add(path, name, fresh, progress)
+
+    async def add_result_data(self, job: str, name: str) -> DataSet:
+        """Turn the large files of a finished job's result into a data set, without another upload.
+
+        The call waits until your node has fetched the files from the providers. An earlier data set of the same name
+        is replaced. The set contains the files that `Result.large_files` names; pass the others as ordinary files.
+
+        Args:
+            job: The id of the job in hexadecimal, or a unique prefix of it.
+            name: The name by which jobs refer to the data set.
+
+        Returns:
+            The data set, as `data` returns it.
+
+        Raises:
+            InvalidField: The result has no large files.
+            NotFinished: The job has no result yet, or no provider has sent anything for five minutes.
+            ResultGone: Neither your node nor the providers have the files.
+        """
+        from quorate.client.data.result_data import fetch_result_set
+
+        require_data_name(name)
+        result = await self.result(job)
+        keys = await self._job_keys.unless_public(_id(result.job))
+        data = await fetch_result_set(self.api, result.job, keys, result.large_files())
+        await self._data.hold(data, name, f"job {result.job[:12]}")
+        return data
+
+    async def remove_large_files(self, job: str) -> None:
+        """Delete the large files of a finished job's result from your node and from its providers.
+
+        The receipt and the other files of the result stay, as does a data set that `add_result_data` has made.
+
+        Args:
+            job: The id of the job in hexadecimal, or a unique prefix of it.
+        """
+        await self.api.ask(release_result, _parse_job_name(job))
 
     async def data(self, name: str) -> DataSet:
         """Return a data set, including its key, for use in the workspace of a job.

@@ -232,6 +232,8 @@ ROWS = {
     "result_chunk": Row(
         "results:read", lambda scene: {"job": scene.job, "number": 0}, "UnknownJob", "ResultGone", owner="ResultGone"
     ),
+    "result_data": of_job("results:read")._replace(own="ResultGone", owner="ResultGone"),
+    "release_result": of_job("jobs:submit"),
     "case": of_job("jobs:submit")._replace(own="NotDisputable", owner="NotDisputable"),
     "evm_receipt": of_job("results:read")._replace(own="InvalidField", owner="InvalidField"),
     "evm_refutation": of_job("jobs:read")._replace(own="InvalidField", owner="InvalidField"),

@@ -7062,6 +7062,18 @@ export interface ReservationWish {
 }
 
 /**
+ * The large files of a result, as a data set at the node. `digest` is empty until a member has listed the chunks, and
+ * `chunks` has their digests once none is missing. `is_confirmed` is true if most of the agreeing members have sent
+ * this list.
+ */
+export interface ResultData {
+  readonly digest: string;
+  readonly chunks: ReadonlyArray<string>;
+  readonly missing_chunks: number;
+  readonly is_confirmed: boolean;
+}
+
+/**
  * A request to rewind a case to `step`. It names the current `attempt`, so that a retry does not rewind twice.
  */
 export interface RewindOrder {
@@ -8154,6 +8166,15 @@ export interface Verbs {
    * Downloads one sealed chunk of the large files of a result. Retry while the node is still fetching it.
    */
   result_chunk: { takes: { job: string; number: bigint }; gives: Uint8Array };
+  /**
+   * Lists the chunks of the large files of a result. Retry while some are missing. The caller can then announce them as
+   * a data set, and need not upload them.
+   */
+  result_data: { takes: { job: string }; gives: ResultData };
+  /**
+   * Removes the large files of a result from the node and its providers. A data set that was made of them stays.
+   */
+  release_result: { takes: { job: string }; gives: void };
   /**
    * Returns the sealed keys of a job. The node cannot decrypt them.
    */

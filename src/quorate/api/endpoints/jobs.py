@@ -15,7 +15,7 @@ from quorate.errors import InvalidField, QuorateError, UnknownJob
 from quorate.model.claim import INLINE_BYTES_MAX
 from quorate.model.enclave import EvidenceOrder, GatheredEvidence
 from quorate.model.outcome import Outcome, Receipt
-from quorate.model.responses.views import Explanation, JobList, JobView, LiveView, OwnMachine, Quote, Ready
+from quorate.model.responses.views import Explanation, JobList, JobView, LiveView, OwnMachine, Quote, Ready, ResultData
 from quorate.model.serialization.codec import encode
 from quorate.model.submission import Accepted, Await, Draws, JobIds, JobSecrets, QuoteRequest, Submission, Wraps
 from quorate.model.units import DIGEST_BYTES, MIB, Digest, JobId
@@ -144,6 +144,21 @@ async def result_chunk(handler: JobHandler, caller: Caller, request: ResultChunk
     """Downloads one sealed chunk of the large files of a result. Retry while the node is still fetching it."""
     state = await handler.once_saved(find_job(handler, caller, request))
     return await handler.read_result_chunk(state.job_id, request.number)
+
+
+@REQUESTER.endpoint("POST", "/v1/jobs/{job}/result/data", Scope.RESULTS_READ, weight=10)
+async def result_data(handler: JobHandler, caller: Caller, request: JobName) -> ResultData:
+    """Lists the chunks of the large files of a result. Retry while some are missing. The caller can then announce them
+    as a data set, and need not upload them."""
+    state = await handler.once_saved(find_job(handler, caller, request))
+    return await handler.share_result_data(state.job_id, caller.space)
+
+
+@REQUESTER.endpoint("POST", "/v1/jobs/{job}/result/release", Scope.JOBS_SUBMIT, status=204, weight=10)
+async def release_result(handler: JobHandler, caller: Caller, request: JobName) -> None:
+    """Removes the large files of a result from the node and its providers. A data set that was made of them stays."""
+    state = await handler.once_saved(find_job(handler, caller, request))
+    await handler.remove_large_files(state.job_id)
 
 
 @REQUESTER.endpoint("GET", "/v1/jobs/{job}/secrets", Scope.RESULTS_READ)

@@ -39,6 +39,8 @@ DataProgress: TypeAlias = Callable[[str, int, int], None]
 """A callback that gets the step (reading, sealing or sending), the bytes done so far, and the size of the set."""
 CHUNKS_AT_ONCE = 3
 LOCK_POLL_S = 0.2
+NO_FINGERPRINT = Digest(bytes(DIGEST_BYTES))
+"""Matches no content, so that `add` never seals files with the key of a granted set or of a result."""
 _T = TypeVar("_T")
 
 
@@ -48,7 +50,7 @@ class _InUse(WorldError):
 
 class DataView(msgspec.Struct, frozen=True):
     """A data set of this user. A program finds its files under `paths`. Jobs can use it if no chunk is missing.
-    The `source` of a granted set is its owner."""
+    The `source` of a granted set is its owner, and that of a result's set is its job."""
 
     name: str
     digest: str
@@ -166,6 +168,12 @@ class DataSets:
 
         return sum(await _for_each_chunk(source, send, "sending", progress))
 
+    async def hold(self, data: DataSet, name: str, source: str) -> None:
+        """Give a name to a set whose chunks the node already has, in place of the earlier set of that name."""
+        with self._lock_name(name):
+            await self._api.ask(data_sets.hold_data, DataOrder(label=self._label(name), chunks=chunk_list(data)))
+            self._keyring.save_data(name, DataKeys(data, NO_FINGERPRINT, source))
+
     async def take(self, grant: str, name: str) -> DataView:
         """Store a granted data set under a local name. Nothing is copied: jobs read the owner's chunks."""
         require_grant_id(grant)
@@ -177,9 +185,7 @@ class DataSets:
                     fix="choose another name, or remove that data set",
                 )
             order = await self._api.ask(grants.granted_data, grants.GrantName(grant))
-            keys = DataKeys(
-                opened_data(order, grant, self._identity), Digest(bytes(DIGEST_BYTES)), did_of(order.grant.owner)
-            )
+            keys = DataKeys(opened_data(order, grant, self._identity), NO_FINGERPRINT, did_of(order.grant.owner))
             self._keyring.save_data(name, keys)
         return _view(name, keys, 0)
 

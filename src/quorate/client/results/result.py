@@ -23,7 +23,7 @@ from quorate.model.contracts.contract_call import CallOutcome
 from quorate.model.contracts.stark import StarkStatement
 from quorate.model.demands import SIMULATED
 from quorate.model.outcome import Delivered, Outcome
-from quorate.model.runs.large_files import LargeFiles
+from quorate.model.runs.large_files import LargeFile, LargeFiles
 from quorate.model.runs.output import ArrayLog, ArrayOutcome, Log, Output, UncheckedOutput
 from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import Digest
@@ -185,6 +185,13 @@ class Result:
         `save` avoids that.
         """
         return by_path(self._output().files, self._large_source)
+
+    def large_files(self) -> tuple[LargeFile, ...]:
+        """Return the `path`, `size_bytes` and `sha256` of each large file among `files`, without downloading any.
+
+        A result has large files only if its files exceed 64 MiB together. `Client.add_result_data` passes them on.
+        """
+        return list_large_files(self._output().files)
 
     def save(self, folder: str | Path) -> list[Path]:
         """Write the files that the program created or changed into a directory, as `quorate result --out` does.

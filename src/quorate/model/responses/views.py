@@ -557,6 +557,17 @@ class HeldData(msgspec.Struct, frozen=True):
     missing_chunks: Small
 
 
+class ResultData(msgspec.Struct, frozen=True):
+    """The large files of a result, as a data set at the node. `digest` is empty until a member has listed the chunks,
+    and `chunks` has their digests once none is missing. `is_confirmed` is true if most of the agreeing members have
+    sent this list."""
+
+    digest: str
+    chunks: tuple[str, ...]
+    missing_chunks: Small
+    is_confirmed: bool
+
+
 class ChunkCheck(msgspec.Struct, frozen=True):
     """Whether the node has a chunk with the right digest."""
 

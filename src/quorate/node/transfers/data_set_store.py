@@ -61,11 +61,13 @@ class StoredSet(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class KeepTerms(NamedTuple):
-    """A result's expiry time, the peer that may list and release it, and the organisation whose share it uses."""
+    """A result's expiry time, the peer that may list and release it, and the organisation whose share it uses.
+    At the requester's node, `is_confirmed` says that most of the agreeing members have listed these chunks."""
 
     until_ms: int
     reader: bytes = b""
     organisation: str = ""
+    is_confirmed: bool = False
 
 
 class KeptSet(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -73,6 +75,7 @@ class KeptSet(msgspec.Struct, frozen=True, omit_defaults=True):
     until_ms: int
     reader: bytes
     is_spare: bool = False  # the set may be removed early if its space is needed
+    is_confirmed: bool = False
 
 
 class DataStore:
@@ -169,7 +172,7 @@ class DataStore:
         use = use_of(chunks)
         if name in self.kept and self.kept[name].data != use.digest:
             await self.drop_kept(name)
-        kept = KeptSet(use.digest, terms.until_ms, terms.reader)
+        kept = KeptSet(use.digest, terms.until_ms, terms.reader, is_confirmed=terms.is_confirmed)
         async with self._changing:
             rows = (Row(_KEPT, name, pack(kept)), Row(_KEPT_LIST, name, encode(chunks)))
             await self._admit(use, 0, rows, terms.organisation, freed_bytes, is_for_others=bool(terms.reader))
@@ -285,9 +288,17 @@ class DataStore:
             await asyncio.to_thread(self.chunks.put, data, number, chunk)
             self._stored_chunks[data].add(number)
             if not self.shows(space, data, number):
-                sent = self._sent.get(data + space, 0) | 1 << number
-                await self._store.save([Row(_SENT, data + space, sent.to_bytes(sent.bit_length() // 8 + 1))])
-                self._sent[data + space] = sent
+                await self._save_sent(data + space, self._sent.get(data + space, 0) | 1 << number)
+
+    async def show_all(self, use: DataUse, space: bytes) -> None:
+        """Treat all chunks of a set as uploaded by the tenant `space`, which must have the right to read them."""
+        async with self._changing:
+            if space and use.digest in self.sets:
+                await self._save_sent(use.digest + space, (1 << chunk_count(use.size_bytes)) - 1)
+
+    async def _save_sent(self, key: bytes, sent: int) -> None:
+        await self._store.save([Row(_SENT, key, sent.to_bytes(sent.bit_length() // 8 + 1))])
+        self._sent[key] = sent
 
     async def put_each(
         self,

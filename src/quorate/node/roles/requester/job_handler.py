@@ -31,7 +31,16 @@ from quorate.model.job import Job, JobCore
 from quorate.model.job_listing import JobFilter, checked_name
 from quorate.model.outcome import Outcome, Receipt
 from quorate.model.responses.market_views import MarketFilter, MarketOrder, MarketView
-from quorate.model.responses.views import Explanation, JobList, JobView, LiveView, NetworkView, OwnMachine, Quote
+from quorate.model.responses.views import (
+    Explanation,
+    JobList,
+    JobView,
+    LiveView,
+    NetworkView,
+    OwnMachine,
+    Quote,
+    ResultData,
+)
 from quorate.model.runs.live_log import StreamName
 from quorate.model.submission import Accepted, Await, Draws, JobIds, Order, QuoteRequest, Submission, Wraps
 from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, JobId
@@ -44,6 +53,7 @@ from quorate.node.roles.requester.evm_handler import EvmHandler
 from quorate.node.roles.requester.job_history import Accounts
 from quorate.node.roles.requester.market import market, ranking
 from quorate.node.roles.requester.monitoring import MonitoringHandler
+from quorate.node.roles.requester.result_fetcher import LargeResults
 from quorate.node.roles.requester.retention import RESULT_DAYS, outputs_of
 from quorate.node.roles.requester.role import Requester
 from quorate.node.transfers.blob_fetcher import BlobStore
@@ -407,11 +417,22 @@ class JobHandler:
 
     async def read_result_chunk(self, job: JobId, number: int) -> bytes:
         """Return one sealed chunk of a result's large files. Raise the same errors as `result`."""
+        return await (await self._fetch_large_files(job)).read_chunk(job, number)
+
+    async def share_result_data(self, job: JobId, space: bytes) -> ResultData:
+        """Describe a result's large files as a data set for the tenant `space`. Raise the same errors as `result`."""
+        return await (await self._fetch_large_files(job)).share_set(job, space)
+
+    async def remove_large_files(self, job: JobId) -> None:
+        views.result(self.state(job))  # raises an error for a job without a result
+        await self._requester.large_results.remove(self.state(job))
+
+    async def _fetch_large_files(self, job: JobId) -> LargeResults:
         self.result(job)
         large_results = self._requester.large_results
         if not large_results.knows(job):  # The job may have ended under a release that did not fetch large files.
             await in_turn(self._node.put, partial(large_results.note_state, self.state(job)))
-        return await large_results.read_chunk(job, number)
+        return large_results
 
     def outputs(self, job: JobId) -> tuple[Digest, ...]:
         return outputs_of(self.state(job))

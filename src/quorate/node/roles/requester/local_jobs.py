@@ -171,7 +171,7 @@ class OwnWorkers:
             self._usual_ms = (3 * self._usual_ms + execution.wall_ms) // 4
             execution = await sealer.divide_result(folder, execution, guest.workspace.vote_on)
             sealed = tier.seal(job, place, opened, execution, self._node.ports.entropy.draw)
-            terms = KeepTerms(compute_keep_until_ms(self._node))
+            terms = KeepTerms(compute_keep_until_ms(self._node), is_confirmed=True)  # no other party has sealed them
             return await sealer.store_large_files(folder, opened, execution, sealed, terms)
 
     async def _build_guest(self, state: JobState, opened: OpenedInput) -> Guest:

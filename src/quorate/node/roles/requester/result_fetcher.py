@@ -23,6 +23,7 @@ from quorate.jobs.large_files import allows_large_results
 from quorate.jobs.requester.state import JobState
 from quorate.jobs.requester.statements import collect_reveals
 from quorate.model.job_parts.dataset import SEALED_CHUNK_BYTES, ChunkList
+from quorate.model.responses.views import ResultData
 from quorate.model.runs.large_files import INLINE_TOTAL_BYTES_MAX
 from quorate.model.serialization.codec import decode
 from quorate.model.units import DAY_MS, HOUR_MS, MIB, Digest, NodeId
@@ -62,13 +63,17 @@ class DownloadOrder(msgspec.Struct, frozen=True):
 
 
 class _Download:
-    """A download in progress. `fault` is the error that ended its last attempt."""
+    """A download in progress. `fault` is the error that ended its last attempt. `wants_spares` is true if a later
+    job will read these files, and `is_removed` if the user no longer wants them."""
 
     def __init__(self, order: DownloadOrder) -> None:
         self.order = order
         self.fault: QuorateError | None = None
         self.is_demanded = asyncio.Event()
         self.has_advanced = asyncio.Event()
+        self.has_ended = asyncio.Event()
+        self.wants_spares = False
+        self.is_removed = False
 
     def announce(self) -> None:
         """Wake the requests that wait for a chunk."""
@@ -141,7 +146,7 @@ class LargeResults:
         order = DownloadOrder(
             agreement=state.agreement_id,
             agreed=tally.agreed,
-            asked=tuple(slot.member for past in state.rounds for slot in past.slots),
+            asked=_list_asked(state),
             size_bytes_max=core.limits.output_bytes,
             bandwidth_bytes_per_s=core.resources.bandwidth_bytes_per_s,
             until_ms=compute_keep_until_ms(self._node),
@@ -159,13 +164,14 @@ class LargeResults:
     async def _download(self, job: bytes, download: _Download) -> None:
         order = download.order
         pause_ms = RETRY_MS_MIN
-        while True:
+        is_whole = is_confirmed = False
+        while not download.is_removed:
             download.is_demanded.clear()
             answers = await self._gather_lists(order)
             chosen, is_confirmed = choose_list(answers, len(order.agreed))
             # A list without a majority is used only if none is stored yet, and does not release the members' copies.
             chosen = chosen if is_confirmed else self._read_list(job) or chosen
-            is_whole = chosen is not None and await self._fetch_set(job, download, chosen, answers)
+            is_whole = chosen is not None and await self._fetch_set(job, download, chosen, answers, is_confirmed)
             have_all_answered = len(answers) == len(order.agreed)
             if is_whole and (is_confirmed or have_all_answered):
                 break
@@ -176,14 +182,16 @@ class LargeResults:
             await asyncio.sleep(RETRY_MS_MIN / 1000)
             await wait_for_event(download.is_demanded, pause_ms)
             pause_ms = min(2 * pause_ms, RETRY_MS_MAX)
-        if not is_whole:
+        if not is_whole or download.is_removed:
             await self._store.drop_kept(job)
         # Delete the row first: once honest members drop their copies, a resumed download would reach only liars.
         await self._node.ports.store.save([Row(_ROW, job, None)])
         del self._downloads[job]
         download.announce()
+        download.has_ended.set()
         if is_whole and is_confirmed:
-            await asyncio.gather(*(self._release(member, order) for member in order.asked))
+            name = name_spare if download.wants_spares or self._wants_spares() else name_release
+            await asyncio.gather(*(self._release(member, name(order.agreement)) for member in order.asked))
 
     async def _gather_lists(self, order: DownloadOrder) -> dict[NodeId, ChunkList | None]:
         """Request the agreeing members' chunk lists. Return once a majority matches or all requests have ended."""
@@ -205,20 +213,24 @@ class LargeResults:
                 task.cancel()
         return dict(answers)
 
-    async def _release(self, member: NodeId, order: DownloadOrder) -> None:
-        name = name_spare if self._wants_spares() else name_release
+    async def _release(self, member: NodeId, request: Digest) -> None:
         with contextlib.suppress(QuorateError):  # A member that misses this removes its copy after a week.
-            await self._ranges.fetch(member, name(order.agreement), 0, 1)
+            await self._ranges.fetch(member, request, 0, 1)
 
     async def _fetch_set(
-        self, job: bytes, download: _Download, chunks: ChunkList, answers: Mapping[NodeId, ChunkList | None]
+        self,
+        job: bytes,
+        download: _Download,
+        chunks: ChunkList,
+        answers: Mapping[NodeId, ChunkList | None],
+        is_confirmed: bool,
     ) -> bool:
         """Fetch the missing chunks from all members in parallel. Return whether all chunks are now stored."""
         order = download.order
         use = use_of(chunks)
         members = [member for member in order.agreed if answers.get(member, chunks) == chunks]
         try:
-            await self._store.keep(job, chunks, KeepTerms(order.until_ms))
+            await self._store.keep(job, chunks, KeepTerms(order.until_ms, is_confirmed=is_confirmed))
             attempt = _Attempt(self._store.missing(use), len(members))
         except WorldError as error:
             self._note_disk_error(job, download, error, chunks)
@@ -281,13 +293,42 @@ class LargeResults:
             if (chunk := await self._read_valid_chunk(job, number)) is not None:
                 return chunk
             if download is None or advance is None:
-                message = f"the node does not have chunk {number} of the large files of job {job.hex()[:12]}"
-                limit = f"providers keep them until the node has them, or for {FETCHED_DAYS} days"
-                raise ResultGone(message, field="result", limit=limit, fix="run the job again")
+                raise _explain_loss(job, number)
             if self._node.now() >= end_ms:
                 raise (download.fault or _explain_delay("no provider has sent the next part yet")).with_traceback(None)
             download.is_demanded.set()
             await wait_for_event(advance, end_ms - self._node.now())
+
+    async def share_set(self, job: bytes, space: bytes) -> ResultData:
+        """Describe the large files as a data set, after a short wait for missing chunks. Once the set is complete, the
+        tenant `space` can hold it without an upload. Raise DiskFull and ResultGone like `read_chunk`."""
+        if download := self._downloads.get(job):
+            download.wants_spares = True
+            download.is_demanded.set()
+            await wait_for_event(download.has_ended, CHUNK_WAIT_MS)
+        chunks = self._read_list(job)
+        missing = self._store.missing(use_of(chunks)) if chunks else [0]
+        if chunks and not missing:
+            is_confirmed = self._store.kept[job].is_confirmed
+            await self._store.show_all(use_of(chunks), space)
+            digests = tuple(chunk.hex() for chunk in chunks.chunks)
+            return ResultData(use_of(chunks).digest.hex(), digests, 0, is_confirmed)
+        if download is None or download.has_ended.is_set():
+            raise _explain_loss(job, missing[0])
+        if isinstance(download.fault, WorldError):
+            raise download.fault.with_traceback(None)
+        return ResultData(use_of(chunks).digest.hex() if chunks else "", (), len(missing), False)
+
+    async def remove(self, state: JobState) -> None:
+        """Remove a job's large files here and at its members. Chunks stay while a user holds them as a data set, or
+        another job or result needs them."""
+        job = state.job_id
+        if download := self._downloads.get(job):
+            download.is_removed = True
+            download.is_demanded.set()
+        await self._store.drop_kept(job)
+        for member in _list_asked(state):  # in the background, because some members may be gone
+            self._node.spawn_contained(job, self._release(member, name_release(state.agreement_id)))
 
     async def _read_valid_chunk(self, job: bytes, number: int) -> bytes | None:
         if (chunks := self._read_list(job)) is None:
@@ -312,12 +353,22 @@ class LargeResults:
         return decode(listing, ChunkList) if listing else None
 
 
+def _list_asked(state: JobState) -> tuple[NodeId, ...]:
+    return tuple(slot.member for past in state.rounds for slot in past.slots)
+
+
 def _decode_list(listing: bytes | None, size_bytes_max: int) -> ChunkList | None:
     """Decode a member's chunk list. Return None if it is missing, invalid, or too large for the job."""
     with contextlib.suppress(QuorateError):
         if listing and (chunks := decode(listing, ChunkList)).size_bytes <= size_bytes_max:
             return chunks
     return None
+
+
+def _explain_loss(job: bytes, number: int) -> ResultGone:
+    message = f"the node does not have chunk {number} of the large files of job {job.hex()[:12]}"
+    limit = f"providers keep them until the node has them, or for {FETCHED_DAYS} days"
+    return ResultGone(message, field="result", limit=limit, fix="run the job again")
 
 
 def _explain_delay(cause: str) -> NotFinished:
