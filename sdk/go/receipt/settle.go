@@ -2,6 +2,7 @@ package receipt
 
 import (
 	"math/big"
+	"reflect"
 	"slices"
 
 	"quorate/internal/lists"
@@ -48,6 +49,11 @@ func (b ballot) only(members []id) ballot {
 	return b
 }
 
+// equalsVote compares by content, because == would compare the addresses of the links of segments.
+func equalsVote(vote values.Vote) func(values.Vote) bool {
+	return func(other values.Vote) bool { return reflect.DeepEqual(vote, other) }
+}
+
 func (e *exam) tally(round ballot) values.Tally {
 	ended := values.Tally{Round: round.number, Outcome: "short"}
 	if round.closing == nil {
@@ -56,21 +62,23 @@ func (e *exam) tally(round ballot) values.Tally {
 	}
 	ended.Silent = lists.Without(round.committed, round.openers())
 	var votes []values.Vote
-	groups := map[values.Vote][]id{}
+	var groups [][]id
 	for _, item := range round.openings {
 		if vote := item.Body.Vote; !slices.Contains(values.Words().Votable, vote.Status) {
 			ended.Failed = append(ended.Failed, item.Member)
-		} else if groups[vote] = append(groups[vote], item.Member); len(groups[vote]) == 1 {
-			votes = append(votes, vote)
+		} else if place := slices.IndexFunc(votes, equalsVote(vote)); place >= 0 {
+			groups[place] = append(groups[place], item.Member)
+		} else {
+			votes, groups = append(votes, vote), append(groups, []id{item.Member})
 		}
 	}
 	width, top := e.method.Width(round.closing), int64(0)
-	for _, vote := range votes {
-		size := int64(len(groups[vote]))
+	for _, group := range groups {
+		size := int64(len(group))
 		if top = max(top, size); size >= e.method.Needed(width) {
-			ended.Outcome, ended.Agreed = "accepted", groups[vote]
+			ended.Outcome, ended.Agreed = "accepted", group
 		} else {
-			ended.Dissented = append(ended.Dissented, groups[vote]...)
+			ended.Dissented = append(ended.Dissented, group...)
 		}
 	}
 	if top+width-int64(len(round.openings)) < e.method.Needed(width) {
@@ -161,7 +169,7 @@ func (e *exam) judge(rounds []ballot, payCommits bool) (ruled judgement) {
 func clearHonestVotes(verdict *values.Verdict, rounds []ballot) {
 	for place := range verdict.Rounds {
 		right := rounds[place]
-		right.openings = lists.Filter(right.openings, func(item values.Opening) bool { return item.Body.Vote == *verdict.Vote })
+		right.openings = lists.Filter(right.openings, func(item values.Opening) bool { return equalsVote(*verdict.Vote)(item.Body.Vote) })
 		verdict.Rounds[place].Dissented = lists.Without(verdict.Rounds[place].Dissented, right.openers())
 	}
 }

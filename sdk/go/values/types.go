@@ -2106,7 +2106,8 @@ func (JobCopyNews) ValueNoun() string { return "job_copy_news" }
 // program is sealed, `sealed_modules` has the digests of the ciphertexts that replace the last entries of
 // `program.modules` (the program, then its dependencies). - With `scratch_bytes`, the files that the run writes are on
 // the provider's disk, and may take that many bytes. They then do not count as memory. - With `votes_on_files`, the
-// vote covers only the exit code and the files that the input's `vote_on` names.
+// vote covers only the exit code and the files that the input's `vote_on` names. - `segment` is the job's number in a
+// chain, counted from 1, or 0 if it is not part of one.
 type JobCore struct {
 	Network           Digest        `json:"network"`
 	Requester         Digest        `json:"requester"`
@@ -2143,6 +2144,7 @@ type JobCore struct {
 	SealedModules     []Digest      `json:"sealed_modules"`
 	ScratchBytes      int64         `json:"scratch_bytes"`
 	VotesOnFiles      bool          `json:"votes_on_files"`
+	Segment           int64         `json:"segment"`
 }
 
 func (JobCore) ValueNoun() string { return "job_core" }
@@ -2995,7 +2997,8 @@ func (OutlookShown) ValueNoun() string { return "outlook_shown" }
 // How the guest ended and what it wrote to standard output (or returned, in the pure profile). `files` are the new or
 // changed files in its working directory, sorted by path. If the job has patterns, `vote_on` repeats them, `files` has
 // only their matches, and `stdout` is empty. The status is `no_match` if the guest has succeeded, but has left no file
-// for the patterns in `unmatched`.
+// for the patterns in `unmatched`. For a segment of a chain, `files` also has the unchanged files of earlier segments,
+// and `removed` has the sorted paths of the other inputs that the run has deleted.
 type Output struct {
 	Status    string    `json:"status"`
 	ExitCode  int64     `json:"exit_code"`
@@ -3003,6 +3006,7 @@ type Output struct {
 	Files     []RunFile `json:"files"`
 	VoteOn    []string  `json:"vote_on"`
 	Unmatched []string  `json:"unmatched"`
+	Removed   []string  `json:"removed"`
 }
 
 func (Output) ValueNoun() string { return "output" }
@@ -3933,6 +3937,22 @@ type SeatSignature struct {
 	Signature []byte `json:"signature"`
 }
 
+// A job's place in a chain, counted from 1. A run that ends with `exit_code` asks for another segment. `key` is the
+// key of the chain's tags. `carried` has the paths of the inputs that earlier segments have written.
+type Segment struct {
+	Number   int64    `json:"number"`
+	ExitCode int64    `json:"exit_code"`
+	Key      Digest   `json:"key"`
+	Carried  []string `json:"carried"`
+}
+
+// What links a segment to its neighbours in a chain. `start` is the tag of its input, and `next` the tag of the input
+// that follows from its result. `next` is empty if the chain cannot go on.
+type SegmentLink struct {
+	Start Digest `json:"start"`
+	Next  []byte `json:"next"`
+}
+
 // A file that a call has written to `/out/stream` or `/out/send`.
 type SentFile struct {
 	Name string `json:"name"`
@@ -4832,12 +4852,14 @@ type Verdict struct {
 func (Verdict) ValueNoun() string { return "verdict" }
 
 // The part of a claim that is compared: two claims agree if their votes are equal. `tag` is a hash of the output,
-// keyed for a private job (R1). `fuel_bucket` is the fuel, rounded up (R15), or 1 if processor time is billed.
+// keyed for a private job (R1). `fuel_bucket` is the fuel, rounded up (R15), or 1 if processor time is billed. Only
+// the vote on a segment of a chain has a `link`.
 type Vote struct {
-	Status     string `json:"status"`
-	Tag        Digest `json:"tag"`
-	LogTag     Digest `json:"log_tag"`
-	FuelBucket int64  `json:"fuel_bucket"`
+	Status     string       `json:"status"`
+	Tag        Digest       `json:"tag"`
+	LogTag     Digest       `json:"log_tag"`
+	FuelBucket int64        `json:"fuel_bucket"`
+	Link       *SegmentLink `json:"link"`
 }
 
 // All nodes for which the sender currently vouches. The sender is liable for their unpaid debts.
@@ -4975,13 +4997,15 @@ func (WithdrawOffer) ValueNoun() string { return "withdraw_offer" }
 
 // What all runs of a job share. `name` is the program's first argument; for a runtime it is the script's path.
 // `environment` has entries of the form NAME=value. The files of `data` appear beside `files`, and are read-only. If
-// `vote_on` has patterns, the members vote only on the exit code and on the files that match one.
+// `vote_on` has patterns, the members vote only on the exit code and on the files that match one. With a `segment`,
+// the job is part of a chain, and its data sets may have hidden files, whose path is empty.
 type Workspace struct {
 	Name        string    `json:"name"`
 	Environment []string  `json:"environment"`
 	Files       []RunFile `json:"files"`
 	Data        []DataSet `json:"data"`
 	VoteOn      []string  `json:"vote_on"`
+	Segment     *Segment  `json:"segment"`
 }
 
 // The context that a wrapped key is bound to. `key` is the digest of the recipient's public key. `agreement` is the

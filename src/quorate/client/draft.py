@@ -195,6 +195,7 @@ class Draft:
         votes_on_files: Whether the vote covers only the exit code and the files that the input's patterns name.
         scratch_bytes: The size that the run's files may have on a provider's disk, which `Client.fit` chooses. With 0,
             they count as memory.
+        segment: The job's number in a chain of checkpoints, counted from 1, or 0 if it is not part of one.
     """
 
     program: Program
@@ -244,6 +245,7 @@ class Draft:
     slot_wait: SlotWait | None = field(default=None, repr=False)
     votes_on_files: bool = False
     scratch_bytes: int = field(default=0, repr=False)
+    segment: int = field(default=0, repr=False)
 
     def __post_init__(self) -> None:
         self.require_protections()
@@ -414,6 +416,7 @@ class Draft:
             del rest["local_files"]
         del rest["needs_fit"]  # a draft is the same job before and after `Client.fit`
         del rest["votes_on_files"]  # they lack this field too, and the input has the patterns
+        del rest["segment"]  # the input has this number too
         if rest.pop("is_placed") and self.usual_proof and "proof" in rest:
             rest["proof"] = self.usual_proof
         # Ignore editions with preloaded modules: they change between releases, and idempotency keys must still match.

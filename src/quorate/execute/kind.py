@@ -13,6 +13,7 @@ import msgspec
 
 from quorate.errors import ContradictoryOptions, Fix, MalformedBytes, Options
 from quorate.execute.engine import Batch, BlockSource, Execution, Limits, Module, Task
+from quorate.model.buying import STOPPABLE
 from quorate.model.job import JobCore
 from quorate.model.job_parts.resources import Resources
 from quorate.model.program import FIRST_ENGINE, SECOND_ENGINE, Program
@@ -72,7 +73,16 @@ def guest_of(core: JobCore, plaintext: bytes, modules: tuple[Module, ...], blobs
         )
     if bool(guest.workspace.vote_on) != core.votes_on_files:  # or the receipt would misstate what the vote covered
         raise MalformedBytes("the job and its input differ on whether the vote is on named files", field="vote_on")
+    segment = guest.workspace.segment
+    if (segment.number if segment else 0) != core.segment:  # or the receipt would misstate its place in a chain
+        raise MalformedBytes("the job and its input differ on the number of the segment", field="segment")
     return guest
+
+
+def build_segment_refusal(what: str) -> ContradictoryOptions:
+    """Return the error for a job that cannot be a segment of a chain. `what` names such a job."""
+    fix = Fix("omit ", Options("checkpoint_exit_code"))
+    return ContradictoryOptions(f"{what} cannot run in segments", field="checkpoint_exit_code", fix=fix)
 
 
 class ProgramKind:
@@ -94,6 +104,8 @@ class ProgramKind:
     """Whether a run sees the same clock, random numbers and order of directory entries on every machine."""
     allows_named_votes = False
     """Whether a job can limit the vote to the files that it names."""
+    allows_segments = False
+    """Whether its engine can return the whole state of a chain."""
     has_wheels = False
     """Whether the program's bytes are a `WheelLock`."""
     runs_in_enclave = False
@@ -143,6 +155,20 @@ class ProgramKind:
                 field="vote_on",
                 fix=Fix("omit ", Options("vote_on")),
             )
+
+    def require_segment_support(self, core: JobCore) -> None:
+        """Raise ContradictoryOptions if the job is a segment of a chain, but its run could not pass on its files."""
+        if not core.segment:
+            return
+        for is_given, what in (
+            (core.privacy, f"a job with privacy {','.join(core.privacy)}"),  # its claim has no link
+            (not self.allows_segments, f"a program of the kind {self.word}"),
+            (core.is_array, "an array"),
+            (self.is_bare(core.program) or "files" not in core.program.given, "a program without access to files"),
+            (core.buy and core.buy.hold == STOPPABLE, "a job that can be preempted"),
+        ):
+            if is_given:
+                raise build_segment_refusal(what)
 
     def is_repeatable(self, program: Program) -> bool:
         """Return whether honest members get the same result, so that they can vote."""
@@ -225,6 +251,7 @@ class ProgramKind:
     def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
         """Build the task for a worker: one run, or a batch with all elements of an array."""
         self.require_vote_scope(core)  # do not rely on the requester's node to have checked
+        self.require_segment_support(core)
         program, *dependencies = guest.modules
         task = Task(
             id=key,

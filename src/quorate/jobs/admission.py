@@ -12,6 +12,7 @@ from functools import lru_cache
 from quorate.crypto.checkpoints import trust_of
 from quorate.crypto.digests import value_digest
 from quorate.errors import AboveCap, ConsumerTooSmall, ContradictoryOptions, Fix, InvalidField, Options, PolicyRefused
+from quorate.execute.kind import build_segment_refusal
 from quorate.execute.kinds import kind_of
 from quorate.jobs.large_files import require_returnable_output, require_usable_scratch
 from quorate.jobs.preemption import require_preemptible_options
@@ -195,6 +196,7 @@ def require_compatible_options(core: JobCore) -> None:
     Quotes call this too, to find out which tiers and methods are available for a job.
     """
     kind = kind_of(core.program)
+    require_possible_segment(core)
     method_of(core.proof).require_options(core)
     tier_of(core).public.require_options(core)
     if not tier_of(core).enclave and (method_of(core.proof).needs_enclave or core.demands.enclave_code):
@@ -225,6 +227,13 @@ def require_compatible_options(core: JobCore) -> None:
             limit="one provider",
             fix=kind.instead_of_votes,
         )
+
+
+def require_possible_segment(core: JobCore) -> None:
+    """Raise ContradictoryOptions if the job is a segment of a chain, but cannot be one."""
+    if core.segment and method_of(core.proof).is_proved:
+        raise build_segment_refusal(f"a job with the proof method {core.proof.method}")
+    kind_of(core.program).require_segment_support(core)
 
 
 def _require_jury_for_bond(core: JobCore) -> None:

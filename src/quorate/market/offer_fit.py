@@ -17,6 +17,7 @@ from quorate.model.dispute import JOB_BYTES_MAX
 from quorate.model.job import Job, JobCore
 from quorate.model.offer import GPU_JAIL, ON_RAY, TIER_CLASSES, Offer, tiers_of
 from quorate.model.program import Program
+from quorate.model.runs.workspace import SEGMENT_PROTOCOL
 from quorate.model.serialization.codec import encode
 from quorate.model.transaction import PROVED_INPUT_BYTES_MAX
 from quorate.privacy.tiers import tier_of
@@ -194,6 +195,11 @@ def _check_simulated(core: JobCore, offer: Offer) -> str:
     return f"has simulated parts that the job does not allow by name: {', '.join(refused)}" if refused else ""
 
 
+def _check_segment(core: JobCore, offer: Offer) -> str:
+    is_too_old = core.segment and offer.protocol < SEGMENT_PROTOCOL
+    return f"speaks protocol {offer.protocol}, which has no segments" if is_too_old else ""
+
+
 RULES: tuple[tuple[str, str, Callable[[JobCore, Offer], str]], ...] = (
     ("capability", "program", lambda core, offer: unfit_for(offer, core.program)),
     ("function", "program", lacks_function),
@@ -206,4 +212,5 @@ RULES: tuple[tuple[str, str, Callable[[JobCore, Offer], str]], ...] = (
     ("jail", "jail_layers_min", _check_jail),
     ("ray", "no_ray", _check_ray),
     ("simulated", "allow", _check_simulated),
+    ("segment", "segment", _check_segment),
 )

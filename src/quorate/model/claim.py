@@ -6,6 +6,7 @@ from typing import Annotated
 import msgspec
 
 from quorate.errors import InvalidField
+from quorate.model.protocols import Since
 from quorate.model.serialization.codec import Part, Value
 from quorate.model.units import (
     COHORT_MAX,
@@ -29,14 +30,24 @@ FUEL_PER_CPU_MS = 5 * 10**6
 """Roughly the fuel that WebAssembly uses per millisecond, so that a processor second costs the same either way."""
 
 
+class SegmentLink(Part, frozen=True):
+    """What links a segment to its neighbours in a chain. `start` is the tag of its input, and `next` the tag of the
+    input that follows from its result. `next` is empty if the chain cannot go on."""
+
+    start: Bytes32
+    next: Annotated[bytes, msgspec.Meta(max_length=DIGEST_BYTES)]
+
+
 class Vote(Part, frozen=True):
     """The part of a claim that is compared: two claims agree if their votes are equal. `tag` is a hash of the output,
-    keyed for a private job (R1). `fuel_bucket` is the fuel, rounded up (R15), or 1 if processor time is billed."""
+    keyed for a private job (R1). `fuel_bucket` is the fuel, rounded up (R15), or 1 if processor time is billed.
+    Only the vote on a segment of a chain has a `link`."""
 
     status: Word
     tag: Bytes32
     log_tag: Bytes32  # like `tag`, for the log
     fuel_bucket: FuelAmount
+    link: Annotated[SegmentLink | None, Since(14)] = None
 
 
 class ClaimBody(Value, frozen=True, tag="claim_body"):

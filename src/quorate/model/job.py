@@ -130,6 +130,7 @@ class JobCore(Value, frozen=True, tag="job_core"):
     - With `scratch_bytes`, the files that the run writes are on the provider's disk, and may take that many bytes. They
       then do not count as memory.
     - With `votes_on_files`, the vote covers only the exit code and the files that the input's `vote_on` names.
+    - `segment` is the job's number in a chain, counted from 1, or 0 if it is not part of one.
     """
 
     network: Hash
@@ -167,6 +168,7 @@ class JobCore(Value, frozen=True, tag="job_core"):
     sealed_modules: Annotated[tuple[Hash, ...], msgspec.Meta(max_length=1 + DEPENDENCIES_MAX), Since(12)] = ()
     scratch_bytes: Annotated[Count, Since(14)] = 0
     votes_on_files: Annotated[bool, Since(14)] = False
+    segment: Annotated[Count, Since(14)] = 0
 
     def __post_init__(self) -> None:
         """A media type is empty, or `type/subtype` in lower case. `privacy` is a sorted set. A private job has

@@ -165,6 +165,7 @@ func ReadOffer(signed values.Signed, keys values.KeyBundle, core *values.JobCore
 		disk = "disk:native"
 	}
 	fits(core.ScratchBytes == 0 || slices.Contains(offer.Capabilities, disk), "resources")
+	fits(core.Segment == 0 || offer.Protocol >= 14, "segment")
 	fits(len(core.Regions) == 0 || slices.Contains(core.Regions, offer.Region), "regions")
 	tiers := lists.Map(offer.Tiers, func(tier values.TierPrice) string { return tier.Name })
 	fits(lists.Within(core.Privacy, tiers) && servesTier(core, &offer), "privacy")

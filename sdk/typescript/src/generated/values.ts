@@ -2343,7 +2343,8 @@ export interface JobCopyNews {
  * program is sealed, `sealed_modules` has the digests of the ciphertexts that replace the last entries of
  * `program.modules` (the program, then its dependencies). - With `scratch_bytes`, the files that the run writes are on
  * the provider's disk, and may take that many bytes. They then do not count as memory. - With `votes_on_files`, the
- * vote covers only the exit code and the files that the input's `vote_on` names.
+ * vote covers only the exit code and the files that the input's `vote_on` names. - `segment` is the job's number in a
+ * chain, counted from 1, or 0 if it is not part of one.
  */
 export interface JobCore {
   readonly type: "job_core";
@@ -2382,6 +2383,7 @@ export interface JobCore {
   readonly sealed_modules?: ReadonlyArray<Uint8Array>;
   readonly scratch_bytes?: bigint;
   readonly votes_on_files?: boolean;
+  readonly segment?: bigint;
 }
 
 /**
@@ -3330,7 +3332,8 @@ export interface OutlookShown {
  * How the guest ended and what it wrote to standard output (or returned, in the pure profile). `files` are the new or
  * changed files in its working directory, sorted by path. If the job has patterns, `vote_on` repeats them, `files` has
  * only their matches, and `stdout` is empty. The status is `no_match` if the guest has succeeded, but has left no file
- * for the patterns in `unmatched`.
+ * for the patterns in `unmatched`. For a segment of a chain, `files` also has the unchanged files of earlier segments,
+ * and `removed` has the sorted paths of the other inputs that the run has deleted.
  */
 export interface Output {
   readonly type: "output";
@@ -3340,6 +3343,7 @@ export interface Output {
   readonly files: ReadonlyArray<RunFile>;
   readonly vote_on?: ReadonlyArray<string>;
   readonly unmatched?: ReadonlyArray<string>;
+  readonly removed?: ReadonlyArray<string>;
 }
 
 /**
@@ -4380,6 +4384,26 @@ export interface SeatSignature {
 }
 
 /**
+ * A job's place in a chain, counted from 1. A run that ends with `exit_code` asks for another segment. `key` is the
+ * key of the chain's tags. `carried` has the paths of the inputs that earlier segments have written.
+ */
+export interface Segment {
+  readonly number: number;
+  readonly exit_code: number;
+  readonly key: Uint8Array;
+  readonly carried: ReadonlyArray<string>;
+}
+
+/**
+ * What links a segment to its neighbours in a chain. `start` is the tag of its input, and `next` the tag of the input
+ * that follows from its result. `next` is empty if the chain cannot go on.
+ */
+export interface SegmentLink {
+  readonly start: Uint8Array;
+  readonly next: Uint8Array;
+}
+
+/**
  * A file that a call has written to `/out/stream` or `/out/send`.
  */
 export interface SentFile {
@@ -5383,13 +5407,15 @@ export interface Verdict {
 
 /**
  * The part of a claim that is compared: two claims agree if their votes are equal. `tag` is a hash of the output,
- * keyed for a private job (R1). `fuel_bucket` is the fuel, rounded up (R15), or 1 if processor time is billed.
+ * keyed for a private job (R1). `fuel_bucket` is the fuel, rounded up (R15), or 1 if processor time is billed. Only
+ * the vote on a segment of a chain has a `link`.
  */
 export interface Vote {
   readonly status: string;
   readonly tag: Uint8Array;
   readonly log_tag: Uint8Array;
   readonly fuel_bucket: bigint;
+  readonly link?: SegmentLink | null;
 }
 
 /**
@@ -5544,7 +5570,8 @@ export interface WithdrawOffer {
 /**
  * What all runs of a job share. `name` is the program's first argument; for a runtime it is the script's path.
  * `environment` has entries of the form NAME=value. The files of `data` appear beside `files`, and are read-only. If
- * `vote_on` has patterns, the members vote only on the exit code and on the files that match one.
+ * `vote_on` has patterns, the members vote only on the exit code and on the files that match one. With a `segment`,
+ * the job is part of a chain, and its data sets may have hidden files, whose path is empty.
  */
 export interface Workspace {
   readonly name: string;
@@ -5552,6 +5579,7 @@ export interface Workspace {
   readonly files: ReadonlyArray<RunFile>;
   readonly data: ReadonlyArray<DataSet>;
   readonly vote_on?: ReadonlyArray<string>;
+  readonly segment?: Segment | null;
 }
 
 /**

@@ -152,6 +152,7 @@ function covered(core: v.JobCore, offer: v.Offer): Record<string, boolean> {
     cpu_cores: resources.cpu_cores <= offer.cpu_cores,
     storage_bytes: max(resources.storage_bytes, dataBytes) <= offer.storage_bytes,
     scratch_bytes: !core.scratch_bytes || offer.capabilities.includes(disk),
+    segment: !core.segment || (offer.protocol ?? 0n) >= 14n,
     bandwidth_bytes_per_s: resources.bandwidth_bytes_per_s <= offer.bandwidth_bytes_per_s,
     gpu_units: resources.gpu_units <= offer.gpu_units,
     regions: !core.regions.length || core.regions.includes(offer.region),

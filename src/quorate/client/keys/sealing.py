@@ -129,6 +129,7 @@ def _core(
         sealed_modules=sealed_modules,
         votes_on_files=draft.votes_on_files,
         scratch_bytes=draft.scratch_bytes if draft.can_use_disk else 0,
+        segment=draft.segment,
     )
 
 

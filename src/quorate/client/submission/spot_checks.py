@@ -54,6 +54,7 @@ SETTLED_WITHIN_S = 60
 COPIED_FIELDS = (
     *("program", "elements", "arguments", "input_media", "output_media", "limits", "resources", "data"),
     *("budget_micro", "timeouts", "regions", "demands", "started_ms", "labels", "votes_on_files", "scratch_bytes"),
+    "segment",
 )
 """The fields that the reference run copies from the original job."""
 

@@ -64,6 +64,7 @@ from quorate.model.job import Job
 from quorate.model.protocols import rules_among
 from quorate.model.responses.views import Ids, JobView, Quote
 from quorate.model.runs.vote_patterns import NAMED_VOTE_PROTOCOL
+from quorate.model.runs.workspace import SEGMENT_PROTOCOL
 from quorate.model.serialization.minimum_protocol import protocol_of
 from quorate.model.submission import Accepted, Await, Draws, JobIds, JobWraps, Order, QuoteRequest, Submission, Wraps
 from quorate.model.units import KIB, MIB, Digest, JobId, MicroCredits, Millis
@@ -412,22 +413,27 @@ class Submitter:
 
     async def _require_protocol(self, drafts: Sequence[Draft]) -> None:
         """Learn the network's protocol if it matters for the drafts. Raise OtherVersion if it lacks a WebAssembly
-        feature that a module needs, a wait that the user has set, or the vote on named files."""
+        feature that a module needs, a wait that the user has set, the vote on named files, or segments."""
         needed = protocol_of(tuple(draft.program for draft in drafts))
         has_named_wait = any(draft.timeouts.wait_ms for draft in drafts)
         waits = has_named_wait or any(draft.waits_by_default for draft in drafts)
         vote_protocol = NAMED_VOTE_PROTOCOL if any(draft.votes_on_files for draft in drafts) else 0
+        chain_protocol = SEGMENT_PROTOCOL if any(draft.segment for draft in drafts) else 0
         disk_protocol = SCRATCH_PROTOCOL if any(draft.scratch_bytes for draft in drafts) else 0
-        if self._protocol < max(needed, vote_protocol, disk_protocol, WAIT_PROTOCOL if waits else 0):
+        if self._protocol < max(needed, vote_protocol, chain_protocol, disk_protocol, WAIT_PROTOCOL if waits else 0):
             self._protocol = (await self._api.ask(overview.node_state, None)).protocol
         protocol = self._protocol
-        if protocol < vote_protocol:
-            raise OtherVersion(
-                f"a vote on named files needs protocol {vote_protocol}, but the network has {protocol}",
-                field="vote_on",
-                fix="omit this option, or have all nodes install Quorate 0.7.0 and the founder run quorate network "
-                "upgrade",
-            )
+        for least, feature, field in (
+            (vote_protocol, "a vote on named files", "vote_on"),
+            (chain_protocol, "a run in segments", "checkpoint_exit_code"),
+        ):
+            if protocol < least:
+                raise OtherVersion(
+                    f"{feature} needs protocol {least}, but the network has {protocol}",
+                    field=field,
+                    fix="omit this option, or have all nodes install Quorate 0.7.0 and the founder run quorate "
+                    "network upgrade",
+                )
         if has_named_wait:
             require_wait_protocol(protocol)
         if protocol < needed:

@@ -264,6 +264,7 @@ def _draft_unchanged(original: OriginalJob) -> Draft:
         data=core.data,
         votes_on_files=core.votes_on_files,
         scratch_bytes=core.scratch_bytes,
+        segment=core.segment,
     )
 
 

@@ -42,6 +42,7 @@ class ContainerKind(ProgramKind):
     profiles: tuple[str, ...] = (COMMAND, REPEATABLE)
     any_engine = True  # members may run different engines
     reads_data = True
+    allows_segments = True
     copies_data = True
     runs_image = True
     has_pins = False

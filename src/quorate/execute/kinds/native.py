@@ -28,6 +28,7 @@ class NativeKind(ProgramKind):
     suffix = ".py"
     profiles = (COMMAND,)
     reads_data = True
+    allows_segments = True
     copies_data = True
     allows_named_votes = True
     runs_in_client = False

@@ -22,6 +22,7 @@ class RuntimeKind(ProgramKind):
     repeats_crashes = True  # a crashed run can be repeated to find the fuel that it used
     suffix = ".py"
     reads_data = True
+    allows_segments = True
     runs_in_enclave = True
     profiles = (COMMAND,)
 

@@ -33,6 +33,7 @@ class WasmKind(ProgramKind):
     suffix = ".wasm"
     is_module = True
     reads_data = True
+    allows_segments = True
     runs_in_enclave = True
     profiles = (PURE, COMMAND)
 

@@ -28,6 +28,8 @@ DATA_BYTES_MAX = CHUNKS_MAX * CHUNK_BYTES
 DATA_FILES_MAX = 20_000
 """The maximum number of files in all data sets of a job together."""
 JOB_SETS_MAX = 8
+HIDDEN_PATH = ""
+"""The path of a file that an earlier segment of a chain has replaced or removed. Its bytes stay in the data set."""
 
 DataBytes: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=DATA_BYTES_MAX)]
 ChunkDigests: TypeAlias = Annotated[tuple[Hash, ...], msgspec.Meta(max_length=CHUNKS_MAX)]
@@ -104,6 +106,10 @@ class DataSet(Part, frozen=True):
     @property
     def size_bytes(self) -> int:
         return sum(file.size_bytes for file in self.files)
+
+    @property
+    def visible_files(self) -> tuple[DataFile, ...]:
+        return tuple(file for file in self.files if file.path != HIDDEN_PATH)
 
 
 class DataOrder(Value, frozen=True, tag="data_order"):

@@ -6,10 +6,10 @@ from typing import Annotated
 import msgspec
 
 from quorate.model.job import ELEMENTS_MAX, INPUT_BYTES_MAX
-from quorate.model.job_parts.dataset import DataFile
+from quorate.model.job_parts.dataset import DATA_FILES_MAX, DataFile
 from quorate.model.protocols import Since
 from quorate.model.runs.vote_patterns import NAMED_VOTE_PROTOCOL
-from quorate.model.runs.workspace import FILES_MAX, RunFiles, VoteOn
+from quorate.model.runs.workspace import FILES_MAX, SEGMENT_PROTOCOL, FilePath, RunFiles, VoteOn
 from quorate.model.serialization.codec import Part, Value
 from quorate.model.units import MIB, Word
 
@@ -27,6 +27,9 @@ class Output(Value, frozen=True, tag="output"):
 
     If the job has patterns, `vote_on` repeats them, `files` has only their matches, and `stdout` is empty. The status
     is `no_match` if the guest has succeeded, but has left no file for the patterns in `unmatched`.
+
+    For a segment of a chain, `files` also has the unchanged files of earlier segments, and `removed` has the sorted
+    paths of the other inputs that the run has deleted.
     """
 
     size_max = 66 * MIB
@@ -37,6 +40,9 @@ class Output(Value, frozen=True, tag="output"):
     files: RunFiles
     vote_on: Annotated[VoteOn, Since(NAMED_VOTE_PROTOCOL)] = ()
     unmatched: Annotated[VoteOn, Since(NAMED_VOTE_PROTOCOL)] = ()
+    removed: Annotated[
+        tuple[FilePath, ...], msgspec.Meta(max_length=FILES_MAX + DATA_FILES_MAX), Since(SEGMENT_PROTOCOL)
+    ] = ()
 
 
 class Log(Value, frozen=True, tag="log"):

@@ -13,6 +13,7 @@ from quorate.model.job_parts.dataset import DATA_FILES_MAX, JOB_SETS_MAX, DataSe
 from quorate.model.protocols import Since
 from quorate.model.runs.vote_patterns import NAMED_VOTE_PROTOCOL, PATTERN_CHARACTERS_MAX, PATTERNS_MAX, require_patterns
 from quorate.model.serialization.codec import Part, Value
+from quorate.model.units import Bytes32
 
 RUN_INPUT = "application/vnd.quorate.run-input+cbor"
 """The media type of an input that is a `RunInput`."""
@@ -30,6 +31,7 @@ PACKAGES = ".packages/"
 """The directory of the packages that are sent with a script. Runtimes look for imports there."""
 RESUME_FILE = ".resume"
 """The name of `/resume`, where a guest saves its progress, in a stopped run's result and in the next run's input."""
+SEGMENT_PROTOCOL = 14
 TEXTS_MAX = 1024  # strings in one list, such as the arguments
 TEXT_MAX = 32_768  # characters in one such string
 
@@ -98,16 +100,35 @@ def require_paths(paths: Sequence[str], field: str = "files") -> None:
             )
 
 
+class Segment(Part, frozen=True):
+    """A job's place in a chain, counted from 1. A run that ends with `exit_code` asks for another segment. `key` is the
+    key of the chain's tags. `carried` has the paths of the inputs that earlier segments have written."""
+
+    number: Annotated[int, msgspec.Meta(ge=1, le=2**32)]
+    exit_code: Annotated[int, msgspec.Meta(ge=1, le=255)]
+    key: Bytes32
+    carried: Annotated[tuple[FilePath, ...], msgspec.Meta(max_length=FILES_MAX)]
+
+    def __post_init__(self) -> None:
+        """The paths of `carried` are relative, sorted and unique."""
+        require_paths(self.carried, "carried")
+
+    def __repr__(self) -> str:
+        return f"<segment {self.number}>"
+
+
 class Workspace(Part, frozen=True):
     """What all runs of a job share. `name` is the program's first argument; for a runtime it is the script's path.
     `environment` has entries of the form NAME=value. The files of `data` appear beside `files`, and are read-only.
-    If `vote_on` has patterns, the members vote only on the exit code and on the files that match one."""
+    If `vote_on` has patterns, the members vote only on the exit code and on the files that match one. With a
+    `segment`, the job is part of a chain, and its data sets may have hidden files, whose path is empty."""
 
     name: FilePath
     environment: Texts
     files: RunFiles
     data: Annotated[tuple[DataSet, ...], msgspec.Meta(max_length=JOB_SETS_MAX)]
     vote_on: Annotated[VoteOn, Since(NAMED_VOTE_PROTOCOL)] = ()
+    segment: Annotated[Segment | None, Since(SEGMENT_PROTOCOL)] = None
 
     def __post_init__(self) -> None:
         """The paths of `files` are relative, sorted and unique. Each entry of `environment` has a name and `=`. No
@@ -129,7 +150,9 @@ class Workspace(Part, frozen=True):
 
 
 def _require_data(workspace: Workspace) -> None:
-    paths = [file.path for data in workspace.data for file in data.files]
+    # Outside a chain, the empty path of a hidden file is invalid like any other.
+    listed = (data.visible_files if workspace.segment else data.files for data in workspace.data)
+    paths = [file.path for files in listed for file in files]
     for count, limit, what in ((len(workspace.data), JOB_SETS_MAX, "data sets"), (len(paths), DATA_FILES_MAX, "files")):
         if count > limit:
             raise InvalidField(

@@ -1,0 +1,118 @@
+"""How one segment of a chain leads to the next (docs/spec/segments.md).
+
+The members vote on a digest of what `next_input` returns, and the client must build the same bytes. So these rules
+never change within a protocol.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+
+from msgspec.structs import replace
+
+from quorate.errors import InvalidField, MalformedBytes, TooLarge
+from quorate.model.job import INPUT_BYTES_MAX
+from quorate.model.job_parts.dataset import DATA_FILES_MAX, HIDDEN_PATH, JOB_SETS_MAX, DataFile, DataSet
+from quorate.model.runs.large_files import LARGE_RESULTS_FILE, LargeFile, LargeFiles
+from quorate.model.runs.output import Output
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import FILES_MAX, PACKAGES, RunInput, Segment
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.units import MIB
+
+
+def asks_for_next(segment: Segment, status: str, exit_code: int) -> bool:
+    """Return whether a run that ended with this status and exit code asks for another segment."""
+    return status == RunStatus.NONZERO_EXIT and exit_code == segment.exit_code
+
+
+def can_be_state(path: str) -> bool:
+    """Return whether a file can pass to the next segment. Quorate's own files, such as a script's record, cannot."""
+    return not f"{path}/".startswith(PACKAGES)
+
+
+def list_large_state(output: Output) -> tuple[LargeFile, ...]:
+    """Return the large files of a segment's result, in the order of their data set. Raises MalformedBytes."""
+    listing = next((file.content for file in output.files if file.path == LARGE_RESULTS_FILE), None)
+    return () if listing is None else decode(listing, LargeFiles).files
+
+
+def list_state(output: Output) -> tuple[str, ...]:
+    """Return the sorted paths of the small and large files that pass to the next segment. Raises MalformedBytes."""
+    paths = [*(file.path for file in output.files), *(file.path for file in list_large_state(output))]
+    return tuple(sorted(filter(can_be_state, paths)))
+
+
+def build_input_filter(segment: Segment, output: Output) -> Callable[[str], bool]:
+    """Return a function that tells whether an input of this segment, given by its path, stays as it is in the next."""
+    state = set(list_state(output))
+    # An input can be in the way without being listed as removed, if the vote's patterns do not match it.
+    folders = {folder for path in state for folder in _list_folders(path)}
+    gone = state.union(folders, segment.carried, filter(can_be_state, output.removed))
+    return lambda path: path not in gone and state.isdisjoint(_list_folders(path))
+
+
+def next_input(given: RunInput, output: Output, state: DataSet | None) -> RunInput:
+    """Return the input of the segment that follows the one with the input `given` and the result `output`.
+
+    `state` is the data set of the result's large files. It is None if there are none, or if a local run supplies them
+    as local files. Raises TooLarge if no job can have that input, and MalformedBytes for an invalid result.
+    """
+    workspace = given.workspace
+    segment = workspace.segment
+    assert segment is not None, "only a segment has a next input"
+    stays = build_input_filter(segment, output)
+    files = [file for file in workspace.files if stays(file.path)]
+    files += [file for file in output.files if can_be_state(file.path)]
+    sets = [_hide_files(data, stays) for data in workspace.data]
+    if state is not None:
+        _require_listed(state, output)
+        sets.insert(0, _hide_files(state, can_be_state))  # first, because a container's image must be the last
+    sets = [data for data in sets if data.visible_files]
+    carried = list_state(output)
+    data_files = sum(len(data.visible_files) for data in sets)
+    if max(len(files), len(carried)) > FILES_MAX or data_files > DATA_FILES_MAX or len(sets) > JOB_SETS_MAX:
+        raise TooLarge(
+            f"the inputs and the state after segment {segment.number} have too many files or data sets for one job",
+            field="files",
+            limit=f"{FILES_MAX:,} files and {JOB_SETS_MAX} data sets, one of which is the state",
+            fix="have the program remove old checkpoints, or pack its files into an archive",
+        )
+    try:
+        following = replace(segment, number=segment.number + 1, carried=carried)
+        ordered = tuple(sorted(files, key=lambda file: file.path))
+        result = replace(given, workspace=replace(workspace, files=ordered, data=tuple(sets), segment=following))
+    except InvalidField as error:
+        raise MalformedBytes(error.message, field="result") from None
+    _require_room(result, segment.number)
+    return result
+
+
+def _list_folders(path: str) -> Iterable[str]:
+    """Yield the directories above a path."""
+    while path := path.rpartition("/")[0]:
+        yield path
+
+
+def _hide_files(data: DataSet, stays: Callable[[str], bool]) -> DataSet:
+    """Hide the files that do not stay. The sizes are kept, so the set has the same chunks and the same digest."""
+    files = (file if stays(file.path) else DataFile(HIDDEN_PATH, file.size_bytes) for file in data.files)
+    return replace(data, files=tuple(files))
+
+
+def _require_listed(state: DataSet, output: Output) -> None:
+    if state.files != tuple(DataFile(file.path, file.size_bytes) for file in list_large_state(output)):
+        raise MalformedBytes("the data set of the state has other files than the segment's result", field="result")
+
+
+def _require_room(following: RunInput, number: int) -> None:
+    try:
+        encode(following)
+    except MalformedBytes:
+        raise TooLarge(
+            f"the inputs and the state after segment {number} are too large for the input of one job",
+            field="files",
+            limit=f"{INPUT_BYTES_MAX // MIB} MiB",
+            fix="pass large inputs with --data; a larger state needs a container or a native script, without --public "
+            "and --output-kib",
+        ) from None
