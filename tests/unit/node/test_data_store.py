@@ -214,6 +214,8 @@ async def test_idle_sets_make_room_for_the_files_of_a_run(room: Room, monkeypatc
     room.needed.append(USES["a"])
     await room.data.make_room(SIZE)
     assert room.on_disk() == "ac"
+    await room.data.make_room(10 * SIZE, [USES["c"]])
+    assert room.on_disk() == "ac"
     await room.data.make_room(10 * SIZE)
     assert room.on_disk() == "a"
 

@@ -1,7 +1,7 @@
 """Describes the large files of a result as a data set, whose sealed chunks are already at the user's node.
 
 The vote covers the digests of the files, but not those of the chunks. So the client accepts a list of chunks without
-reading them only if most of the agreeing members have sent it (docs/security/privacy.md).
+reading them only if most of the agreeing members have sent it (docs/security/jobs.md).
 """
 
 from __future__ import annotations

@@ -409,11 +409,13 @@ class DataStore:
             except WorldError as error:
                 log.warning("a data set could not be deleted; the next cleanup will retry: %s", error)
 
-    async def make_room(self, size_bytes: int) -> None:
-        """Remove idle sets until the disk has `size_bytes` free for a run's files, or none is left."""
+    async def make_room(self, size_bytes: int, wanted: Iterable[DataUse] = ()) -> None:
+        """Remove idle sets, other than the `wanted` ones that the run will read, until the disk has `size_bytes` free
+        for the run's files or none is left."""
+        spared = [use.digest for use in wanted]
         async with self._changing:
             try:
-                while self.chunks.free_bytes() < size_bytes and (idle := self._list_idle()):
+                while self.chunks.free_bytes() < size_bytes and (idle := self._list_idle(*spared)):
                     await self._remove(self._of_largest_user(idle, self._bytes_of)[0])
             except WorldError as error:
                 log.warning("a data set could not be deleted to make room for a run: %s", error)

@@ -187,7 +187,7 @@ class Runs:
                 self._notify(key, lease.Lingering())
                 held.push_async_exit(await self.wheels.fetch(key, state.node, modules, is_wanted))
             if job.core.scratch_bytes:  # the run also needs a decrypted copy of its data sets
-                await self._node.data.make_room(job.core.scratch_bytes + job.core.data_stored_bytes)
+                await self._node.data.make_room(job.core.scratch_bytes + job.core.data_stored_bytes, job.core.data)
             if job.core.data or guest.workspace.data:
                 guest = await self._with_data(state, guest, is_wanted, held)
         except (DataUnavailable, WheelsUnavailable) as error:
