@@ -32,6 +32,8 @@ from tests.world.simulation.world import World
 
 from quorate import Job
 from quorate.client.client import Client
+from quorate.client.draft import Draft
+from quorate.client.drafting.segment_drafts import draft_first_segment, draft_next_segment
 from quorate.crypto.data_sealing import DataCipher, chunk_list, derive_result_key, use_of
 from quorate.crypto.digests import blob_digest
 from quorate.crypto.sealing import public_result_tag
@@ -40,7 +42,7 @@ from quorate.model.job_parts.dataset import CHUNK_BYTES, DataFile, DataSet
 from quorate.model.runs.large_files import LARGE_RESULTS_FILE
 from quorate.model.runs.output import Output
 from quorate.model.runs.workspace import NO_WORKSPACE, RunFile
-from quorate.model.serialization.codec import encode
+from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import JobId
 from quorate.node.transfers.data_set_store import KeepTerms
 from quorate.verify.methods import OWN
@@ -126,6 +128,47 @@ def test_a_replaced_result_is_removed_everywhere_and_the_newer_one_stays() -> No
         assert await download(world, second) == CONTENT
 
     run_story(story)
+
+
+async def run_segment(client: Client, draft: Draft) -> tuple[str, Draft]:
+    """Run a segment, and return its job and the next segment. The node has finished its download before the call."""
+    result = await client.run(draft)
+    await asyncio.sleep(30)
+    data = await client.add_result_data(result.job, "state")
+    return result.job, draft_next_segment(draft, decode(result.canonical(), Output), data)
+
+
+def test_the_members_of_a_segment_fetch_nothing_for_the_next() -> None:
+    async def story(world: World) -> None:
+        client, reads = world.customers[0], count_reads(world.nodes[0])
+        _, second = await run_segment(client, draft_first_segment(make_draft(), 85, bytes(32)))
+        await restart(list_members(world)[0])
+        member_reads = [count_reads(member) for member in list_members(world)]
+        assert (await client.run(second)).ok
+        assert all(len(one) == CHUNKS for one in member_reads)
+        assert not reads
+
+    run_story(story)
+
+
+def test_old_states_do_not_pile_up_at_members_that_come_and_go() -> None:
+    async def story(world: World) -> None:
+        client, reads = world.customers[0], count_reads(world.nodes[0])
+        earlier, draft = await run_segment(client, draft_first_segment(make_draft(replicas=1), 85, bytes(32)))
+        (first,) = filter(list_sets, list_members(world))
+        await first.kill()
+        await asyncio.sleep(120)
+        for _ in range(3):
+            job, draft = await run_segment(client, draft)
+            await client.remove_large_files(earlier)
+            earlier = job
+        assert reads
+        await asyncio.sleep(5)
+        state = {digest_of(await client.data("state"))}
+        (newcomer,) = set(list_members(world)) - {first}
+        assert list_sets(world.nodes[0]) == list_sets(newcomer) == state
+
+    run_story(story, providers=2)
 
 
 def test_removing_a_result_ends_its_download() -> None:

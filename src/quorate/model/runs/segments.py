@@ -43,6 +43,11 @@ def list_state(output: Output) -> tuple[str, ...]:
     return tuple(sorted(filter(can_be_state, paths)))
 
 
+def is_state(data: DataSet, segment: Segment | None) -> bool:
+    """Return whether a job's data set is the result of the segment before it."""
+    return segment is not None and not set(segment.carried).isdisjoint(file.path for file in data.files)
+
+
 def build_input_filter(segment: Segment, output: Output) -> Callable[[str], bool]:
     """Return a function that tells whether an input of this segment, given by its path, stays as it is in the next."""
     state = set(list_state(output))

@@ -1,7 +1,8 @@
 """Stores the data sets of one node, and decides when each is removed. No set is removed while a job needs it.
 
 - A *held* set was added by a user of this node, and stays until the user removes it.
-- A set that a provider has fetched stays for a week after its last job, or until another set needs the space.
+- A set that a provider has fetched stays for a week after its last job, or until another set needs the space. The
+  state that a segment of a chain reads is *transient*: the segment's result replaces it, so the next sweep removes it.
 - A *kept* set holds the large files of a result, and stays until it is dropped or expires. It can be evicted only
   once its requester has fetched it, which makes it a *spare*.
 - A *draft* holds the chunks of a result while they are made. It has expired from the start, so the next sweep removes
@@ -160,10 +161,10 @@ class DataStore:
             self.held[holder] = use.digest
         await self.sweep()
 
-    async def expect(self, use: DataUse, organisation: str = "") -> None:
+    async def expect(self, use: DataUse, organisation: str = "", *, is_transient: bool = False) -> None:
         """Register a set that a job needs, before its chunks are fetched. Raise DiskFull or QuotaReached."""
         async with self._changing:
-            until_ms = self._clock.now_ms() + self._fetched_ms
+            until_ms = _LONG_AGO_MS if is_transient else self._clock.now_ms() + self._fetched_ms
             await self._admit(use, until_ms, (), organisation, is_for_others=True)
 
     async def keep(self, name: bytes, chunks: ChunkList, terms: KeepTerms, freed_bytes: int = 0) -> None:

@@ -57,6 +57,7 @@ class WantedSet(NamedTuple):
     cap: Bandwidth | None = None
     absence_s: float = ABSENCE_S_MAX  # how long the download of one range is retried
     is_new: bool = False
+    is_transient: bool = False  # no later job will read the set
 
 
 def wanted_set(data: DataSet, source: NodeId, is_wanted: Callable[[], bool], cap: Bandwidth | None = None) -> WantedSet:
@@ -82,7 +83,9 @@ class MemberData:
             async with self._fetching.setdefault((data, wanted.source), asyncio.Lock()):
                 if damaged is not None:
                     await self._store.is_sound(data, damaged, wanted.chunks[damaged])
-                await self._store.expect(wanted.use, self._caps.share_of(wanted.source))
+                await self._store.expect(
+                    wanted.use, self._caps.share_of(wanted.source), is_transient=wanted.is_transient
+                )
                 missing = self._store.missing(wanted.use)
                 reserve = partial(self._places.of, wanted.source)
                 make = partial(self._intact_chunk, wanted)

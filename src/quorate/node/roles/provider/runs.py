@@ -32,6 +32,7 @@ from quorate.model.claim import ClaimBody
 from quorate.model.job import Job, JobCore
 from quorate.model.program import Program
 from quorate.model.runs.run_use import RunUse
+from quorate.model.runs.segments import is_state
 from quorate.model.runs.trap import FAILURES, RunStatus
 from quorate.model.units import DAY_MS, MIB, Digest
 from quorate.mpc.frames import Trio
@@ -294,7 +295,10 @@ class Runs:
         """Fetch the guest's data sets. This cannot happen earlier, as only the decrypted input has their addresses."""
         key = state.agreement_id
         cap = bandwidth_of(state.job.core.resources.bandwidth_bytes_per_s)
-        sets = tuple(wanted_set(data, state.node, is_wanted, cap) for data in guest.workspace.data)
+        sets = tuple(
+            wanted_set(data, state.node, is_wanted, cap)._replace(is_transient=is_state(data, guest.workspace.segment))
+            for data in guest.workspace.data
+        )
         if tuple(wanted.use for wanted in sets) != state.job.core.data:
             raise DataUnavailable("the input has other data sets than the job names")
         self._notify(key, lease.Lingering())

@@ -60,6 +60,7 @@ class DownloadOrder(msgspec.Struct, frozen=True):
     size_bytes_max: int
     bandwidth_bytes_per_s: int
     until_ms: int
+    is_segment: bool = False
 
 
 class _Download:
@@ -72,7 +73,7 @@ class _Download:
         self.is_demanded = asyncio.Event()
         self.has_advanced = asyncio.Event()
         self.has_ended = asyncio.Event()
-        self.wants_spares = False
+        self.wants_spares = order.is_segment
         self.is_removed = False
 
     def announce(self) -> None:
@@ -150,6 +151,7 @@ class LargeResults:
             size_bytes_max=core.limits.output_bytes,
             bandwidth_bytes_per_s=core.resources.bandwidth_bytes_per_s,
             until_ms=compute_keep_until_ms(self._node),
+            is_segment=bool(core.segment),
         )
         turn.save(_ROW, job, pack(order))
         self._begin(job, order, turn)
