@@ -50,6 +50,13 @@ func TestAReceiptOfRelease010IsLeftToTheCommand(t *testing.T) {
 	}
 }
 
+func TestTheReceiptOfAChainIsLeftToTheCommand(t *testing.T) {
+	_, err := VerifyJSON(append([]byte(`{"format":"quorate chain receipt 1"}`+"\n"), published("plain")...), Pins{})
+	if !errors.Is(err, fault.OtherVersion) || !strings.Contains(err.Error(), "the receipt of a chain") {
+		t.Error(err)
+	}
+}
+
 func TestAJobForEnclaveHardwareIsLeftToTheCommand(t *testing.T) {
 	file := must.Get(os.ReadFile(vectors.Path("tests/vectors/mock_hardware_receipt.json")))
 	report := must.Get(VerifyJSON(file, Pins{}))

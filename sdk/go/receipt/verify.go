@@ -135,6 +135,7 @@ func (e *exam) result() string {
 		}
 		said = fmt.Sprintf("%s: %d equal claim(s)%s, in round %d", e.Verdict.Vote.Status, len(last.Agreed), needed, last.Round)
 		said += when(e.job.Core.VotesOnFiles, "; only the exit code and the named files are covered")
+		said += when(e.job.Core.Segment > 0, fmt.Sprintf("; this receipt covers only segment %d of a chain", e.job.Core.Segment))
 	}
 	switch {
 	case e.settled == nil || e.settled.Accepted == e.Verdict.Accepted:
@@ -170,6 +171,9 @@ func fitting(data []byte, receipt values.Value) error {
 func FromJSON(data []byte) (*values.Receipt, error) { return readFile(data, receiptIn) }
 
 func readFile[R any](data []byte, read func([]byte) (*R, error)) (*R, error) {
+	if strings.HasPrefix(formatIn(data[:min(len(data), 128)]), "quorate chain receipt ") {
+		return nil, fault.OtherVersion.In("format", "this package cannot check the receipt of a chain").WithFix("use quorate verify")
+	}
 	if err := fitting(data, values.Receipt{}); err != nil {
 		return nil, err
 	}

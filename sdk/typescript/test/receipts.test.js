@@ -19,6 +19,11 @@ for (const each of CASES) {
   });
 }
 
+test("the receipt of a chain is left to the command", () => {
+  const file = `{"format":"quorate chain receipt 1"}\n${receiptFile(readReceipt(fileOf(named("plain"))))}\n`;
+  for (const given of [file, Buffer.from(file)]) assert.throws(() => verify(given), /the receipt of a chain/);
+});
+
 test("a job for enclave hardware is left to the command", () => {
   const { outcome, line } = verify(Buffer.from(JSON.stringify(vector("mock_hardware_receipt.json"))), {});
   assert.equal(outcome, "invalid");

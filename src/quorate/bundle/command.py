@@ -36,7 +36,7 @@ from quorate.model.services.service_receipt import SERVICE_FORMAT
 from quorate.model.units import Digest, digest_named
 from quorate.receipt.api_forms import is_cbor
 from quorate.receipt.history import list_receipt_history_claims, names_validators
-from quorate.receipt.json_files import read_format_name
+from quorate.receipt.json_files import is_chain_receipt, read_format_name
 from quorate.receipt.report import SENTENCE_COLUMNS_MAX, format_notes, format_report
 from quorate.receipt.verify import ReceiptCheck, from_json
 
@@ -194,6 +194,8 @@ def _read_job_receipt(path: Path) -> bytes:
     data = read_receipt(path)
     if is_proof(data) or path.suffix.lower() == PROOF_SUFFIX:
         raise _build_unsupported_error("a STARK proof, which needs wasmtime")
+    if is_chain_receipt(data):
+        raise _build_unsupported_error("the receipt of a chain")
     if other := _OTHER_RECEIPTS.get(read_format_name(data)):
         raise _build_unsupported_error(other)
     if not is_cbor(data) and not data.lstrip().startswith(b"{"):

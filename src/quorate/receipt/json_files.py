@@ -15,6 +15,8 @@ import msgspec
 from quorate.errors import MalformedBytes
 from quorate.model.text_encodings import as_utf8
 
+HEAD_BYTES = 128
+"""This much of a file is enough for `is_chain_receipt`."""
 _FORMAT_FIRST = re.compile(rb'\s*\{\s*"format"\s*:\s*"([ \w]*)"')
 _EXPONENT = re.compile(rb"\+1\d[\s,\]}]")  # a quick test for a number such as 1.5e+17
 _STRING_OR_POWER = re.compile(rb'"(?:[^"\\]++|\\.)*+"?|([\s:,\[]-?[1-9])(?:\.(\d{1,10}))?[eE]\+(1\d)(?=[\s,\]}])')
@@ -49,6 +51,11 @@ def read_format_name(data: bytes) -> str:
         return msgspec.json.decode(data, type=_Head).format
     except (msgspec.MsgspecError, RecursionError, ValueError):
         return ""
+
+
+def is_chain_receipt(head: bytes) -> bool:
+    """Return whether a file that begins with `head` claims to be the receipt of a chain, of any release."""
+    return read_format_name(head[:HEAD_BYTES]).startswith("quorate chain receipt ")
 
 
 def require_same_values(data: bytes, written: bytes) -> None:

@@ -160,6 +160,8 @@ def check_verdict(parsed: ParsedReceipt) -> str:
     agreed = len(expected.rounds[-1].agreed)
     threshold_text = f", {method_of(proof).least} of {proof.replicas} needed" if proof.replicas > 1 else ""
     scope = "; only the exit code and the named files are covered" if parsed.job.core.votes_on_files else ""
+    if segment := parsed.job.core.segment:
+        scope += f"; this receipt covers only segment {segment} of a chain"
     last_round = expected.rounds[-1].round
     return f"{expected.vote.status}: {agreed} equal claim(s){threshold_text}, in round {last_round}{scope}"
 

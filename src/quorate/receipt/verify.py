@@ -256,11 +256,11 @@ def _report_invalid(
 
     `steps` are the verification steps so far, and `simulated` names the protections that were only simulated.
     """
-    line = f"{_format_simulated_prefix(simulated)}INVALID: {sentence}"
+    line = f"{format_simulated_prefix(simulated)}INVALID: {sentence}"
     return ReceiptCheck(outcome="invalid", step=number, line=line, steps=steps, network="", simulated=simulated)
 
 
-def _format_simulated_prefix(simulated: tuple[str, ...]) -> str:
+def format_simulated_prefix(simulated: tuple[str, ...]) -> str:
     """Return the warning before a receipt's summary that names the simulated protections, or an empty string."""
     return f"SIMULATED PARTS: {', '.join(simulated)}. " if simulated else ""
 
@@ -300,7 +300,7 @@ def _report_consistent(
     return ReceiptCheck(
         outcome=outcome,
         step=-1,
-        line=_format_simulated_prefix(simulated) + line,
+        line=format_simulated_prefix(simulated) + line,
         steps=steps,
         network=parsed.network.hex(),
         job=parsed.job_id.hex(),
@@ -410,10 +410,10 @@ def to_json(receipt: Receipt) -> bytes:
     """Return the content of a receipt file: indented JSON, with bytes in base64."""
     if not isinstance(receipt, Receipt):
         return _load_legacy_reader().to_json(receipt)
-    return msgspec.json.format(_encode_compact_json(receipt), indent=1) + b"\n"
+    return msgspec.json.format(encode_compact_json(receipt), indent=1) + b"\n"
 
 
-def _encode_compact_json(receipt: Receipt) -> bytes:
+def encode_compact_json(receipt: Receipt) -> bytes:
     """Return the content of a job's receipt file as JSON without whitespace."""
     return msgspec.json.encode(_File(FORMAT, receipt.simulated, ParsedReceipt(receipt).network.hex(), receipt))
 
@@ -434,7 +434,7 @@ def from_json(data: bytes) -> Receipt:
         return _require_known_protocol(from_cbor(data))
     data = readable_json(data)
     try:
-        return _require_known_protocol(_decode_file(data))
+        return _require_known_protocol(decode_file(data))
     except MalformedBytes:
         if is_api_json(data):
             return _require_known_protocol(from_api_json(data))
@@ -450,12 +450,12 @@ def _require_known_protocol(receipt: Receipt) -> Receipt:
     return receipt
 
 
-def _decode_file(data: bytes) -> Receipt:
+def decode_file(data: bytes) -> Receipt:
     """Decode a receipt file. Raises MalformedBytes unless it has exactly the JSON values that `to_json` writes."""
     try:
         file = msgspec.json.decode(data, type=_File, strict=True)
         receipt = decode(encode(file.receipt), Receipt)
-        require_same_values(data, _encode_compact_json(receipt))
+        require_same_values(data, encode_compact_json(receipt))
     except MalformedBytes:
         raise
     except (msgspec.MsgspecError, QuorateError, RecursionError, ValueError) as error:

@@ -1,6 +1,6 @@
 /** The files of `quorate receipt` and `quorate service receipt`. */
 import { valueDigest } from "../crypto/digests.js";
-import { MalformedBytes } from "../generated/errors.js";
+import { MalformedBytes, OtherVersion } from "../generated/errors.js";
 import type { Receipt, ServiceReceipt } from "../generated/values.js";
 import { type Bytes, hex } from "../model/bytes.js";
 import { type Noun, sizeMax } from "../model/codec.js";
@@ -55,6 +55,11 @@ function read<R extends Receipt | ServiceReceipt>(
   command: string,
   take: (text: string, plain: unknown) => R,
 ): R {
+  if (formatIn(file.slice(0, 128)).startsWith("quorate chain receipt "))
+    throw new OtherVersion("this package cannot check the receipt of a chain", {
+      field: "format",
+      fix: "use quorate verify",
+    });
   const { text, plain } = parsed(file, noun, command);
   try {
     const receipt = take(text, plain);

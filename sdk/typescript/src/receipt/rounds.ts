@@ -93,7 +93,9 @@ export function checkVerdict(exam: Exam): string {
   if (!verdict.vote) return `no result: ${verdict.reason}`;
   const { agreed, round } = verdict.rounds.at(-1)!;
   const asked = proof.replicas > 1 ? `, ${methodOf(proof).least} of ${proof.replicas} needed` : "";
-  const scope = exam.job().core.votes_on_files ? "; only the exit code and the named files are covered" : "";
+  const { votes_on_files, segment } = exam.job().core;
+  let scope = votes_on_files ? "; only the exit code and the named files are covered" : "";
+  if (segment) scope += `; this receipt covers only segment ${segment} of a chain`;
   return `${verdict.vote.status}: ${agreed.length} equal claim(s)${asked}, in round ${round}${scope}`;
 }
 

@@ -29,12 +29,13 @@ from quorate.cli.verify.history import say_history, with_history
 from quorate.cli.verify.refutation import find_refutation, say_refutation
 from quorate.cli.verify_enclave import NO_EVIDENCE, EvidenceOptions, is_report, print_check
 from quorate.cli.verify_request import VerifyRequest, is_proof_file, refuse_options
-from quorate.files.proof_files import is_proof
+from quorate.files.proof_files import is_proof, read_some
 from quorate.model.units import Digest, digest_named
-from quorate.receipt.json_files import read_format_name
+from quorate.receipt.json_files import HEAD_BYTES, is_chain_receipt, read_format_name
 
 if TYPE_CHECKING:
     from quorate.model.history.history_pin import HistoryClaim
+    from quorate.receipt.chain import ChainCheck
     from quorate.receipt.note import NoteCheck
     from quorate.receipt.service import AnswerCheck
     from quorate.receipt.verify import ReceiptCheck
@@ -66,8 +67,8 @@ app = App(
         done="valid",
         others=(
             f"{error_codes.VALID_SIMULATED} valid, but parts are simulated\n{error_codes.UNAUTHENTICATED} consistent, "
-            f"but unauthenticated, or the job ran on its own node\n{error_codes.INVALID} invalid; for an enclave "
-            "report, the first line names the error"
+            "but unauthenticated, or the job ran on its own node, or the chain is unfinished\n"
+            f"{error_codes.INVALID} invalid; for an enclave report, the first line names the error"
         ),
     ),
 )
@@ -101,6 +102,8 @@ def verify(
 
     If validators run the ledger, your node is asked whether former validators forged the receipt. The line `history`
     shows its response. If your node ran the job and a jury has since refuted its result, the line REFUTED says so.
+
+    For the receipt of a chain, it checks each segment, and that each began with the files of the one before.
 
     The receipt of a service shows that its members gave one response to one request. The receipt of a note shows who
     received it.
@@ -279,8 +282,40 @@ def _job_report(asked: VerifyRequest) -> tuple[ReceiptCheck, str, dict[str, str]
     return report, source, history | find_refutation(report)
 
 
-def _receipt_report(asked: VerifyRequest) -> tuple[ReceiptCheck | AnswerCheck | NoteCheck, str, dict[str, str]]:
+def _is_chain(asked: VerifyRequest) -> bool:
+    """Return whether the file is the receipt of a chain, which may be too large to read at once."""
+    if asked.file.is_file():
+        return is_chain_receipt(read_some(asked.file, HEAD_BYTES))
+    return asked.file.exists() and not asked.file.is_dir() and is_chain_receipt(asked.data)
+
+
+def _chain_report(asked: VerifyRequest) -> tuple[ChainCheck, str, dict[str, str]]:
+    """Check a chain's receipt. Return the report, the source of the trusted network id, and extra fields for --json."""
+    from quorate.cli.verify.chains import check_chain_receipt
+
+    pinned, source = pinned_network(asked.network_id)
+    report, fields = check_chain_receipt(asked, pinned)
+    return report, source, fields
+
+
+def _verify_chain(asked: VerifyRequest) -> int:
+    from quorate.cli.verify.chains import print_chain_facts
+
+    report, source, fields = _chain_report(asked)
+    if asked.output.json:
+        render.say_json({**report.to_dict(), "pinned_by": source, **fields})
+    else:
+        say_outcome(render.printable(report.line), report.outcome)
+        print_chain_facts(report, source, fields)
+    return CODES[report.outcome]
+
+
+def _receipt_report(
+    asked: VerifyRequest,
+) -> tuple[ReceiptCheck | AnswerCheck | NoteCheck | ChainCheck, str, dict[str, str]]:
     """Check any receipt. Return the report, the source of the trusted network id, and extra fields for --json."""
+    if _is_chain(asked):
+        return _chain_report(asked)
     if _is_service(asked):
         return _answer_report(asked)
     if _is_note(asked):
@@ -379,6 +414,7 @@ def _verify_proof(asked: VerifyRequest) -> int:
 
 FILE_KINDS: tuple[tuple[Callable[[VerifyRequest], bool], Callable[[VerifyRequest], int]], ...] = (
     (lambda asked: asked.file.is_dir() and not is_proof_file(asked.file, asked.demands), _verify_folder),
+    (_is_chain, _verify_chain),
     (lambda asked: is_proof(asked.data) or is_proof_file(asked.file, asked.demands), _verify_proof),
     (lambda asked: is_report(asked.data, asked.evidence), _verify_report),
     (_is_service, _verify_answer),

@@ -31,7 +31,7 @@ def with_history(report: Report, claims: Callable[[], Sequence[HistoryClaim]]) -
         return report, {}
     if view.history == "forged":
         line = f"INVALID: former validators have signed a false history: {view.detail}"
-        withdrawn = {name: False for name in ("accepted", "settled") if name in report.__struct_fields__}
+        withdrawn = {name: False for name in ("accepted", "settled", "finished") if name in report.__struct_fields__}
         report = msgspec.structs.replace(report, outcome="invalid", line=line, **withdrawn)
     return report, {"history": view.history, "history_detail": view.detail}
 

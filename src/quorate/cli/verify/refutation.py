@@ -5,7 +5,8 @@ The receipt stays valid, because it records only what happened at the time. A no
 
 from __future__ import annotations
 
-import contextlib
+from collections.abc import Sequence
+from functools import partial
 from typing import TYPE_CHECKING
 
 from quorate import errors
@@ -23,13 +24,24 @@ RESPONSE_S = 5
 
 def find_refutation(report: ReceiptCheck) -> dict[str, str]:
     """Return {"refuted_by": the jury's job id} if the local node is running and reports a refutation, or else {}."""
-    if report.outcome == "invalid" or not report.job or not has_listener(home_path()):
+    return find_first_refutation([report.job] if report.job and report.outcome != "invalid" else [])
+
+
+def find_first_refutation(jobs: Sequence[str]) -> dict[str, str]:
+    """Return the field of `find_refutation` for the first of one requester's `jobs` that a jury has refuted."""
+    if not jobs or not has_listener(home_path()):
         return {}
     from quorate.cli.terminal import foreground
 
-    with contextlib.suppress(errors.QuorateError, TimeoutError):
-        view = foreground.run(lambda: _fetch_status(report.job))
-        return build_refutation_field(view.refuted_by)
+    for job in jobs:
+        try:
+            view = foreground.run(partial(_fetch_status, job))
+        except errors.UnknownJob:  # the node may have removed the older segments of a chain
+            continue
+        except (errors.QuorateError, TimeoutError):
+            return {}
+        if view.refuted_by:
+            return build_refutation_field(view.refuted_by)
     return {}
 
 

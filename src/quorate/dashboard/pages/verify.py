@@ -10,6 +10,7 @@ from quorate.dashboard.page import Headline, Page, PageRequest, sentence
 from quorate.dashboard.results import checked
 from quorate.errors import InvalidField
 from quorate.files.proof_files import PROOF_FILE_BYTES_MAX, is_proof
+from quorate.receipt.json_files import is_chain_receipt
 from quorate.receipt.verify import JSON_BYTES_MAX, STEPS, ReceiptCheck, SuppliedProof, check_json
 
 NOTHING_YET = Headline(
@@ -32,6 +33,10 @@ async def check_file(request: PageRequest) -> Page:
     if is_proof(data := await files[0].read(JSON_BYTES_MAX + 1)):
         raise InvalidField(
             "this file is a proof, not a receipt", field="receipt", fix="run quorate verify FILE --program PROGRAM"
+        )
+    if is_chain_receipt(data):
+        raise InvalidField(
+            "this page cannot check the receipt of a chain", field="receipt", fix="run quorate verify FILE"
         )
     proofs = [await file.read(PROOF_FILE_BYTES_MAX + 1) for file in request.files("proof")[:1]]
     return _page(request, await asyncio.to_thread(check_json, data, network=network, proof=SuppliedProof(*proofs)))
