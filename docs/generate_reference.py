@@ -57,6 +57,7 @@ DEEP_PATHS = {
     "quorate.policy.rules": "decide",
     "quorate.products.models.client.terms": "Terms",
     "quorate.receipt.evm": "contract_source",
+    "quorate.receipt.verify": "to_json",
 }
 """The other names that a release promises. If such a module moves, `quorate.released_paths` forwards its old path."""
 PYTHON_PAGES = {

@@ -5,6 +5,7 @@
     requirements-shares.lock   the extra `shares`, which a checkout always installs
     requirements-site.lock     the generator of the manual's site
     requirements-guests.lock   large, so apart: compilers, libraries to compare with, schemas, Ray, an S3 server
+    requirements-snakemake.lock  the extra `snakemake`, which `.ci/run` installs without its dependency check
     scripts/uv.lock            the installer with which `scripts/bootstrap.py` saves time
 
 The lock files name no package index, so they work behind any mirror. They are universal: one file serves
@@ -25,6 +26,8 @@ ROOT = Path(__file__).resolve().parent.parent
 PYTHON_MIN = "3.11"
 EDITABLE_INSTALL = ["editables>=0.5"]  # hatchling asks for it when it installs a checkout in place
 HEADER = "# Written by `make lock` from pyproject.toml. Do not edit.\n"
+EXCLUDED = {"requirements-snakemake.lock": ("connection-pool", "packaging")}
+"""Snakemake never imports the first, which has no wheel. Its upper bound on the second would hold back all locks."""
 OPTIONS = (
     "--universal",
     "--generate-hashes",
@@ -50,6 +53,7 @@ def requirements_by_lock(project: dict[str, object]) -> dict[str, list[str]]:
         "requirements-shares.lock": list(extras["shares"]),
         "requirements-guests.lock": list(extras["guests"]),
         "requirements-site.lock": list(extras["site"]),
+        "requirements-snakemake.lock": list(extras["snakemake"]),
         "scripts/uv.lock": ["uv"],
     }
 
@@ -78,7 +82,9 @@ def main(arguments: list[str]) -> int:
         uv = resolver(Path(folder) / "venv")
         constraints: list[str] = []
         for name, wanted in requirements_by_lock(project).items():
-            compile_lock(uv, ROOT / name, wanted, [*constraints, *arguments])
+            excluded = Path(folder) / "excluded.txt"
+            excluded.write_text("\n".join(EXCLUDED.get(name, ())))
+            compile_lock(uv, ROOT / name, wanted, [*constraints, "--excludes", str(excluded), *arguments])
             constraints += ["--constraint", name]  # the files are installed together, so they must agree
             print(f"lock: wrote {name}")
     return 0

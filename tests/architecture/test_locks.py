@@ -25,6 +25,7 @@ WANTED = {
     "requirements-shares.lock": EXTRAS["shares"],
     "requirements-site.lock": EXTRAS["site"],
     "requirements-guests.lock": EXTRAS["guests"],
+    "requirements-snakemake.lock": EXTRAS["snakemake"],
     "scripts/uv.lock": ["uv"],
 }
 DECIDE_PAYMENTS = ("cel-expr-python", "cronsim", "openvc-core", "rbcl", "wasmtime")

@@ -99,4 +99,5 @@ def test_nothing_else_is_in(names: set[str]) -> None:
         "quorate_functions",
         "quorate_models",
         "mhr",
+        "snakemake_executor_plugin_quorate",
     }

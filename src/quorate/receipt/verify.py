@@ -407,7 +407,11 @@ class _File(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def to_json(receipt: Receipt) -> bytes:
-    """Return the content of a receipt file: indented JSON, with bytes in base64."""
+    """Return the content of a receipt file: indented JSON, with bytes in base64.
+
+    Args:
+        receipt: The receipt of a job, from `Client.receipt`.
+    """
     if not isinstance(receipt, Receipt):
         return _load_legacy_reader().to_json(receipt)
     return msgspec.json.format(encode_compact_json(receipt), indent=1) + b"\n"

@@ -31,7 +31,7 @@ from quorate.errors import WorldError
 from quorate.execute.blocking import run_blocking
 from quorate.execute.native.rootfs import root_packages
 
-PACKAGES = ("quorate", "quorate_functions", "quorate_models", "mhr")
+PACKAGES = ("quorate", "quorate_functions", "quorate_models", "mhr", "snakemake_executor_plugin_quorate")
 INFO = f"quorate-{__version__}.dist-info"
 WHEEL_FILE = b"Wheel-Version: 1.0\nGenerator: quorate\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
 REINSTALL = "install Quorate again on this machine; in a checkout, run make setup"

@@ -1,0 +1,94 @@
+"""Saves the outputs, the logs and the receipt of a step, and explains its failure."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from pathlib import Path
+from typing import NamedTuple
+
+import quorate
+from quorate import errors
+from quorate.receipt.verify import to_json
+from snakemake_executor_plugin_quorate.records import STATE_DIRECTORY
+from snakemake_executor_plugin_quorate.refusals import is_below
+from snakemake_executor_plugin_quorate.runner import locate_work
+from snakemake_executor_plugin_quorate.steps import Step, place_in_job
+
+RECEIPTS = Path("quorate-receipts")
+LINES_SHOWN = 5
+
+
+class Printed(NamedTuple):
+    """What a job has printed, and the `path` of the file that has it."""
+
+    content: bytes
+    path: Path
+
+
+def save_receipt(compute: quorate.Quorate, step: Step, job: str) -> Path:
+    path = RECEIPTS / step.rule / f"{job[:12]}.json"
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_bytes(to_json(compute.receipt(job)))
+    return path
+
+
+def list_receipt(step: Step, receipt: Path, check: str) -> None:
+    """Add a line to the list that ties receipts to outputs, because a receipt shows no file names."""
+    with (RECEIPTS / "steps.tsv").open("a") as file:
+        file.write("\t".join((str(receipt), check, *step.outputs)) + "\n")
+
+
+def save_logs(compute: quorate.Quorate, step: Step, result: quorate.Result) -> Printed:
+    """Write the rule's logs, and add the printed output to the first of them."""
+    if result.unchecked:
+        files = result.unchecked.files
+        printed = result.unchecked.output + result.unchecked.log
+    else:
+        files = result.files()
+        printed = result.decrypt() + compute.logs(result.job)
+    paths = [Path(path) for path in step.logs] or [STATE_DIRECTORY / "logs" / f"{step.rule}-{result.job[:12]}.log"]
+    contents = [files.get(place_in_job(str(path)), b"") for path in paths]
+    contents[0] += printed
+    for path, content in zip(paths, contents, strict=True):
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_bytes(content)
+    return Printed(contents[0], paths[0])
+
+
+def save_outputs(step: Step, result: quorate.Result, umask: int) -> None:
+    """Download the result, and move only the declared outputs into the workflow. Raises QuorateError and OSError."""
+    downloads = locate_work(step) / "result"
+    for path in result.save(downloads):
+        path.chmod(0o666 & ~umask)
+    for output in sorted(step.outputs):
+        if not is_below(os.path.dirname(output), step.outputs):  # otherwise it has moved with its directory
+            if os.path.isdir(output):
+                shutil.rmtree(output)  # Snakemake has made it for a log or another output
+            shutil.move(downloads / place_in_job(output), output)
+
+
+def list_undeclared(step: Step, result: quorate.Result) -> list[str]:
+    """Return the files that the job has written, but that are neither outputs nor logs."""
+    written = [*result.unchecked.files, *result.unchecked.omitted] if result.unchecked else list(result.files())
+    declared = {*step.patterns, *map(place_in_job, step.logs)}
+    return [path for path in written if not is_below(path, declared)]
+
+
+def require_success(step: Step, result: quorate.Result, printed: Printed) -> None:
+    """Raise JobFailed unless the command has succeeded and has written all outputs."""
+    directories = {str(parent) for path in result.files() for parent in (Path(path), *Path(path).parents)}
+    missing = [path for path in step.outputs if place_in_job(path) not in directories]
+    if result.ok and not missing:
+        return
+    if result.status in ("success", "no_match"):
+        cause = f"did not write {', '.join(missing)}" if missing else "left a link or a pipe in an output directory"
+        raise errors.JobFailed(f"the command {cause}", fix="let it write each output as regular files")
+    ending = f"exit code {result.exit_code}" if result.status == "nonzero_exit" else result.status.replace("_", " ")
+    # One provider wrote these lines, so they must not reach the terminal as control characters.
+    lines = [line[:200] for line in printed.content.decode(errors="replace").splitlines()[-LINES_SHOWN:]]
+    fix = "a job has no network and only its rule's files, so declare others as inputs or pass --quorate-files "
+    fix += " ".join(step.unsent[:LINES_SHOWN]) or "PATH"
+    if result.status != "nonzero_exit":
+        fix = "raise the rule's mem_mb, disk_mb or runtime, or --quorate-budget"
+    raise errors.JobFailed(f"the command ended with {ending}; {printed.path} ends with {lines!r}", fix=fix)

@@ -1,0 +1,216 @@
+"""Submits steps within the budget, and waits for their jobs. Each step calls this from a thread of its own."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import os
+import secrets
+import threading
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+import quorate
+from quorate import errors
+from snakemake_executor_plugin_quorate.records import STATE_DIRECTORY, Records
+from snakemake_executor_plugin_quorate.settings import ExecutorSettings
+from snakemake_executor_plugin_quorate.steps import Step, stamp_file
+
+MICRO = 1_000_000
+POLL_S = 1.0
+SHORTAGE_POLL_S = 5.0
+SHORTAGE_S_MAX = 600
+REDRAWS_MAX = 3
+DATA_SETS_MAX = 6  # a job has at most eight, and its image and its other large files may need one each
+WHAT_IS_SENT = (
+    "the providers of each job can read its command, its inputs, the files that its params or --quorate-files name, "
+    "the variables of `envvars:` and, for a script, the workflow's config"
+)
+LOST_PROVIDERS = ("TransferTimeout", "VerifyTimeout", "JobRejected", "MatchTimeout")
+
+
+def locate_work(step: Step) -> Path:
+    """Return the directory for the step's added files and its downloads."""
+    return STATE_DIRECTORY / "work" / step.name
+
+
+class Runner:
+    """The jobs of one run of Snakemake.
+
+    `jobs` has the digest, the idempotency key and the job of each step whose result is not saved yet, so that a later
+    run does not pay again. `data` has the stamps of the local files that each data set can stand in for.
+    """
+
+    def __init__(self, compute: quorate.Quorate, settings: ExecutorSettings, say: Callable[[str], None]) -> None:
+        self.compute = compute
+        self.jobs = Records("jobs")
+        self.data = Records("data")
+        self.stopping = threading.Event()
+        self.paid_micro = 0
+        self._settings = settings
+        self._say = say
+        self._held_micro: dict[str, int] = {}
+        self._money = threading.Lock()
+        self._submitting = threading.Lock()
+
+    def quote(self, step: Step, budget_micro: int | None = None) -> tuple[quorate.Draft, quorate.Quote]:
+        """Build the step's job, and tell the user who can read its files. Raises QuorateError if it cannot start."""
+        data, covered = self._find_data_sets(step)
+        files = []
+        for name, path in step.inputs.items():
+            if name not in covered:
+                files.append(f"./{path}" if name == path else f"{name}={os.path.abspath(path)}")
+        for name, content in step.added.items():
+            source = locate_work(step) / name
+            source.parent.mkdir(parents=True, exist_ok=True)
+            source.write_bytes(content)
+            files.append(f"{name}={source}")
+        builder = quorate.Job.container(
+            step.image,
+            [step.shell, "-s"],
+            files=files,
+            data=[self.compute.data(name) for name in data],
+            env=step.environment,
+            stdin=step.script.encode(),
+            vote_on=step.patterns if step.is_voted else (),
+            share_private_image=self._settings.share_private_image,
+            memory_bytes=step.memory_bytes,
+            run_ms=step.run_ms,
+            note=self._say,
+        )
+        builder.name(step.rule).resources(cpu_cores=step.threads, storage_bytes=step.disk_bytes)
+        if budget_micro is not None:
+            builder.budget(budget_micro)
+        draft, quote = self.compute.fit(builder.build())
+        if quote.error:
+            raise getattr(errors, quote.error, errors.JobFailed)(quote.detail)
+        for sentence in (WHAT_IS_SENT, *quote.who_sees):
+            self._say(sentence)
+        return draft, quote
+
+    def _find_data_sets(self, step: Step) -> tuple[list[str], set[str]]:
+        """Return the data sets that can replace inputs, and those inputs. A job's providers get the key to a whole set,
+        so all its files must be inputs of the step."""
+        names: list[str] = []
+        covered: set[str] = set()
+        for name, stamps in sorted(self.data.copy().items()):
+            is_current = all(path in step.inputs and stamp_file(step.inputs[path]) == stamps[path] for path in stamps)
+            if is_current and len(names) < DATA_SETS_MAX and covered.isdisjoint(stamps):
+                with contextlib.suppress(errors.UnknownData):  # the user may have removed it
+                    self.compute.data(name)
+                    names.append(name)
+                    covered.update(stamps)
+        return names, covered
+
+    def run(self, step: Step) -> quorate.JobView:
+        """Run the step, or resume its job, and return the settled job. Raises QuorateError."""
+        digest = step.compute_digest()
+        job = self._find_earlier_job(step, digest)
+        redraws = 0
+        while True:
+            job = job or self._submit_when_possible(step, digest)
+            view = self._wait(job)
+            if view.has_result:
+                return view
+            self.jobs.remove(step.name)
+            # A split vote is not repeated: it is paid for, and each repeat would be another chance for colluders.
+            if view.error not in LOST_PROVIDERS or view.has_split_vote or redraws == REDRAWS_MAX:
+                return view
+            self._say(f"job {job[:12]} of rule {step.rule} has lost its providers, so another job replaces it")
+            redraws += 1
+            job = ""
+
+    def _find_earlier_job(self, step: Step, digest: str) -> str:
+        """Return the job that an earlier run has submitted for this step, if it is still of use."""
+        record = self.jobs.get(step.name)
+        if not record or not record["job"]:
+            return ""
+        with contextlib.suppress(errors.UnknownJob):
+            view = self.compute.status(record["job"])
+            if record["digest"] == digest and (view.has_result or not view.ended):
+                self._say(f"rule {step.rule} continues with job {view.job[:12]}")
+                with self._money:
+                    self._held_micro[view.job] = view.price_max_micro
+                return view.job
+            if not view.ended:
+                self.compute.cancel(view.job)
+        self.jobs.remove(step.name)
+        return ""
+
+    def _submit_when_possible(self, step: Step, digest: str) -> str:
+        deadline = time.monotonic() + SHORTAGE_S_MAX
+        while True:
+            try:
+                # One step at a time, so that each sees the credits that the earlier ones hold.
+                with self._submitting:
+                    return self._submit(step, digest)
+            except (errors.CohortTooLarge, errors.MatchTimeout, errors.NoNetwork, errors.QueueFull) as error:
+                if time.monotonic() > deadline:
+                    raise
+                self._say(f"rule {step.rule} waits for up to {SHORTAGE_S_MAX // 60} minutes: {error.message}")
+                self.stopping.wait(SHORTAGE_POLL_S)
+
+    def _submit(self, step: Step, digest: str) -> str:
+        draft, quote = self._quote_within_budget(step)
+        record = self.jobs.get(step.name)
+        # After a kill during the submission, the same key finds the job that the node may have accepted.
+        key = record["key"] if record and record["digest"] == digest else secrets.token_hex(16)
+        self.jobs.put(step.name, {"digest": digest, "key": key, "job": ""})
+        try:
+            job = self.compute.submit(draft, key)
+        except (errors.JobError, errors.UserError):
+            self.jobs.remove(step.name)
+            raise
+        with self._money:
+            self._held_micro[job] = quote.escrow_micro
+        self.jobs.put(step.name, {"digest": digest, "key": key, "job": job})
+        return job
+
+    def _quote_within_budget(self, step: Step) -> tuple[quorate.Draft, quorate.Quote]:
+        """Wait until the budget and the balance cover the job. Only a job that runs alone gets less than its usual
+        limit of processor time, because less might make it fail."""
+        while not self.stopping.is_set():
+            with self._money:
+                others = len(self._held_micro)
+                left_micro = self._settings.budget * MICRO - self.paid_micro - sum(self._held_micro.values())
+            draft, quote = self.quote(step)
+            if quote.escrow_micro <= left_micro and not (others and draft.hold == "shrunk"):
+                return draft, quote
+            if not others:
+                return self._quote_with_rest(step, max(1, math.floor(left_micro)))
+            self._say("some jobs wait for credits, because each running job holds the most that it can cost")
+            while len(self._held_micro) >= others and not self.stopping.wait(POLL_S):
+                pass
+        raise errors.Interrupted("Snakemake is stopping")
+
+    def _quote_with_rest(self, step: Step, left_micro: int) -> tuple[quorate.Draft, quorate.Quote]:
+        with contextlib.suppress(errors.UnaffordableJob):
+            draft, quote = self.quote(step, left_micro)
+            if quote.escrow_micro <= left_micro:
+                return draft, quote
+        message = f"the remaining {left_micro / MICRO:.4f} credits of the budget do not cover another job"
+        raise errors.UnaffordableJob(message, fix="run Snakemake again with a higher --quorate-budget")
+
+    def _wait(self, job: str) -> quorate.JobView:
+        """Wait until the job is settled, and count its price. Cancel it if Snakemake is stopping."""
+        view = None
+        try:
+            while view is None:
+                if self.stopping.is_set():
+                    self.compute.cancel(job)
+                    raise errors.Interrupted("Snakemake is stopping")
+                view = self._poll(job)
+            return view
+        finally:
+            with self._money:  # a job whose end is unknown counts with all that it holds
+                held_micro = self._held_micro.pop(job)
+                self.paid_micro += view.paid_micro if view else held_micro
+
+    def _poll(self, job: str) -> quorate.JobView | None:
+        try:
+            return self.compute.wait_settled(job, POLL_S)
+        except errors.WorldError as error:
+            if error.field != "timeout":
+                raise
+            return None

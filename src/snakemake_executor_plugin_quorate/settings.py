@@ -1,0 +1,43 @@
+"""The plugin's options. Snakemake reads the annotations at run time, so they must not be postponed."""
+
+import math
+from dataclasses import dataclass, field
+
+from snakemake_interface_executor_plugins.settings import ExecutorSettingsBase
+
+
+def _describe_list(metavar: str, text: str) -> dict[str, str]:
+    return {"help": text, "nargs": "+", "metavar": metavar}
+
+
+@dataclass
+class ExecutorSettings(ExecutorSettingsBase):
+    """Each field is an option of `snakemake`, with the prefix `--quorate-`."""
+
+    image: str = field(
+        default="",
+        metadata={"help": "The image of rules without `container:`, as docker://NAME or a saved archive."},
+    )
+    force_image: bool = field(
+        default=False, metadata={"help": "Use --quorate-image also for rules that name another image."}
+    )
+    share_private_image: bool = field(
+        default=False, metadata={"help": "Let providers read and keep images that need a login."}
+    )
+    budget: float = field(
+        default=math.inf, metadata={"help": "The most that all jobs of this command may cost together, in credits."}
+    )
+    files: list[str] = field(
+        default_factory=list,
+        metadata=_describe_list("PATH", "Files or directories to send with every job, besides its inputs."),
+    )
+    local: list[str] = field(
+        default_factory=list,
+        metadata=_describe_list("RULE", "Rules to run on this machine, as if `localrules:` named them."),
+    )
+    unchecked: list[str] = field(
+        default_factory=list,
+        metadata=_describe_list(
+            "RULE", "Rules to run at one provider, without a vote. Their outputs and all that follows are unchecked."
+        ),
+    )

@@ -1,0 +1,196 @@
+"""Describes a job of Snakemake as a *step*: the image, the files, the script and the limits of a container job."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import re
+import shlex
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass, field
+from typing import Any
+
+from snakemake.resources import Resources
+
+from snakemake_executor_plugin_quorate.commands import STEP_DIRECTORY, build_command, choose_tmpdir, name_shell
+from snakemake_executor_plugin_quorate.refusals import is_inside, list_unchecked_logs, refuse
+from snakemake_executor_plugin_quorate.settings import ExecutorSettings
+
+RESERVED_NAMES = ("dev", "resume", "tmp", "usr")
+"""A job can neither receive nor return a directory with one of these names, so it gets a link in its place."""
+THREAD_VARIABLES = (
+    *(f"{library}_NUM_THREADS" for library in ("OMP", "GOTO", "OPENBLAS", "MKL", "NUMEXPR")),
+    "VECLIB_MAXIMUM_THREADS",
+)
+MIB = 2**20
+
+
+@dataclass
+class Step:
+    """A container job. Local paths are relative to the working directory, unless they are outside it.
+
+    `inputs` has the local path of each file by its path in the job, and `added` the files that the plugin has made.
+    `script` is the standard input of `shell`. `unsent` lists the local files that the rule mentions but does not send.
+    """
+
+    rule: str
+    image: str
+    shell: str
+    threads: int
+    memory_bytes: int | None
+    disk_bytes: int | None
+    run_ms: int | None
+    is_voted: bool
+    environment: dict[str, str]
+    outputs: list[str]
+    logs: list[str]
+    inputs: dict[str, str] = field(default_factory=dict)
+    added: dict[str, bytes] = field(default_factory=dict)
+    script: str = ""
+    unsent: list[str] = field(default_factory=list, repr=False)
+
+    @property
+    def name(self) -> str:
+        """A name that is the same for this step in every run of the workflow."""
+        identity = repr((self.rule, self.outputs, self.logs, self.outputs or sorted(self.inputs)))
+        return hashlib.sha256(identity.encode()).hexdigest()[:16]
+
+    @property
+    def patterns(self) -> list[str]:
+        """The patterns of the vote. Without outputs, the providers vote on the exit code and an empty file."""
+        return [place_in_job(path) for path in self.outputs] or [f"{STEP_DIRECTORY}/done"]
+
+    def compute_digest(self) -> str:
+        """Return a digest that changes with the command, the limits, a saved image, or any input."""
+        stamps = [stamp_file(path) for path in (self.image, *self.inputs.values())]
+        return hashlib.sha256(repr((self, stamps)).encode()).hexdigest()
+
+
+def stamp_file(path: str) -> list[int]:
+    """Return numbers that change with each write to the file, or none if it does not exist."""
+    try:
+        status = os.stat(path)
+    except OSError:
+        return []
+    return [status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns]
+
+
+def place_in_job(path: str) -> str:
+    """Return the path under which a local file is sent or returned."""
+    if not is_inside(path):
+        return f"{STEP_DIRECTORY}/root{os.path.abspath(path).replace('=', '%3D')}"
+    path = os.path.relpath(path)
+    return f"{STEP_DIRECTORY}/{path}" if path.split("/")[0] in RESERVED_NAMES else path
+
+
+def outline_step(job: Any, settings: ExecutorSettings) -> Step:
+    """Return the job's step without its command and its inputs, which may not exist yet. Raises WorkflowError."""
+    workflow = job.dag.workflow
+    environment = dict.fromkeys(THREAD_VARIABLES, str(job.threads))
+    environment |= dict.fromkeys(("TMPDIR", "TMP", "TEMPDIR", "TEMP"), choose_tmpdir(job))
+    environment |= {name: os.environ[name] for name in sorted(workflow.envvars)}
+    return Step(
+        rule=job.name,
+        image=_choose_image(job, settings),
+        shell="bash" if name_shell(job) == "bash" else "sh",
+        threads=max(1, job.threads),
+        memory_bytes=_read_resource(job, "mem", "mem_mib", MIB),
+        disk_bytes=_read_resource(job, "disk", "disk_mib", MIB),
+        run_ms=_read_resource(job, "runtime", "runtime", 60_000),
+        is_voted=job.name not in settings.unchecked,
+        environment=environment,
+        outputs=list(dict.fromkeys(map(os.path.relpath, job.output))),
+        logs=sorted(list_unchecked_logs(job)),
+    )
+
+
+def _choose_image(job: Any, settings: ExecutorSettings) -> str:
+    image = settings.image if settings.force_image else str(job.container_img_url or settings.image)
+    if not image:
+        raise refuse(job, "has no image", "add `container:`, pass --quorate-image IMAGE")
+    if image.endswith((".sif", ".simg")) or ("://" in image and not image.startswith("docker://")):
+        fix = "pass --quorate-force-image with a docker:// name or a saved archive in --quorate-image"
+        raise refuse(job, f"has the image {image}, which is not a Docker or OCI image", fix)
+    return image
+
+
+def _read_resource(job: Any, name: str, in_unit: str, unit: int) -> int | None:
+    """Return a limit that the user has set. Snakemake's built-in defaults, such as 50 GB of disk, are only guesses."""
+    amount = job.resources.get(in_unit)
+    if not isinstance(amount, int) or amount <= 0:
+        return None
+    default = Resources.DEFAULTS["full"].get(name)
+    stated = [one.raw for key, one in job.rule.resources.items() if key in (name, f"{name}_mb", f"{name}_mib")]
+    return None if default and stated == [default] else amount * unit
+
+
+def build_step(job: Any, settings: ExecutorSettings, unchecked_logs: Collection[str]) -> Step:
+    """Return the complete step of a job whose inputs exist. Raises WorkflowError."""
+    step = outline_step(job, settings)
+    command = build_command(job)
+    step.added = {**command.files, f"{STEP_DIRECTORY}/command": command.text.encode()}
+    paths = [path for top in job.input for path in _walk(str(top), takes_hidden=True)]
+    paths += [path for top in settings.files for path in _walk(top, takes_hidden=False)]
+    paths += [path for path in _list_strings(list(job.params)) if _is_workflow_file(job, path)]
+    directories = [choose_tmpdir(job), *filter(os.path.isdir, paths), *map(os.path.dirname, (*job.output, *job.log))]
+    links = dict(command.links)
+    for path in filter(os.path.isfile, paths):
+        if os.path.relpath(path) not in unchecked_logs:
+            step.inputs[place_in_job(path)] = os.path.relpath(path) if is_inside(path) else os.path.abspath(path)
+            if not is_inside(path):
+                links[path] = place_in_job(path)
+    step.script = "\n".join(_write_script(job, directories, links)) + "\n"
+    words = re.findall(r"[\w./+-]+", " ".join((command.text, *_list_strings(list(job.params)))))
+    known = {*step.inputs.values(), *step.outputs, *step.logs}
+    step.unsent = sorted({os.path.relpath(word) for word in words if os.path.isfile(word) and is_inside(word)} - known)
+    return step
+
+
+def _walk(top: str, *, takes_hidden: bool) -> Iterator[str]:
+    """Yield a path, and all files and directories below it."""
+    yield top
+    if os.path.isdir(top):
+        for name in sorted(os.listdir(top)):
+            if takes_hidden or not name.startswith("."):
+                yield from _walk(os.path.join(top, name), takes_hidden=takes_hidden)
+
+
+def _list_strings(value: object) -> Iterator[str]:
+    if isinstance(value, str | os.PathLike):
+        yield str(value)
+    elif isinstance(value, list | tuple | dict):
+        for item in value.values() if isinstance(value, dict) else value:
+            yield from _list_strings(item)
+
+
+def _is_workflow_file(job: Any, path: str) -> bool:
+    """Return whether a parameter names a file of the workflow. Other files of this machine are sent only as inputs."""
+    workflow = job.dag.workflow
+    tops = (".", workflow.basedir, workflow.sourcecache.cache_path, workflow.sourcecache.runtime_cache_path)
+    return os.path.isfile(path) and any(os.path.abspath(path).startswith(f"{os.path.abspath(top)}/") for top in tops)
+
+
+def _write_script(job: Any, directories: list[str], links: dict[str, str]) -> Iterator[str]:
+    """Yield the lines that give the job the paths of this machine, run its command, and prepare its outputs."""
+    quote = shlex.quote
+    yield "set -e"
+    yield 'link() { mkdir -p "${1%/*}/"; ln -sf "$PWD/$2" "$1"; }'
+    yield f"[ -e {quote(os.getcwd())} ] || link {quote(os.getcwd())} ."
+    tops = {os.path.relpath(path).split("/")[0] for path in (*job.input, *directories, *links) if path}
+    for name in sorted(tops.intersection(RESERVED_NAMES)):
+        yield f"mkdir -p {STEP_DIRECTORY}/{name}; link ./{name} {STEP_DIRECTORY}/{name}"
+    yield f"mkdir -p -- {shlex.join(sorted(set(filter(None, directories))))}"
+    for path, target in links.items():
+        yield f"link {quote(path)} {quote(target)}"
+    yield f"{quote(name_shell(job))} {STEP_DIRECTORY}/command </dev/null"
+    for output in job.output:
+        path = quote(f"./{os.path.relpath(output)}")
+        # A result can contain neither a link nor an empty directory.
+        copy = f"{STEP_DIRECTORY}/copy"
+        yield f"if [ -L {path} ]; then cp -RL {path} {copy}; rm {path}; mv {copy} {path}; fi"
+        if output.is_directory:
+            yield f": >>{path}/.snakemake_timestamp"
+        elif output in job.touch_output:
+            yield f": >>{path}"
+    if not job.output:
+        yield f": >{STEP_DIRECTORY}/done"

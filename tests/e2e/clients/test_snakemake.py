@@ -1,0 +1,258 @@
+"""The real Snakemake runs workflows on a local network."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+import sysconfig
+from collections.abc import Iterator
+from pathlib import Path
+from textwrap import dedent
+
+import pytest
+from tests.support.commands import quorate
+from tests.support.networks.network import Network, running, until
+from tests.support.patience import HUNG_S
+from tests.support.programs.images import require_containers
+
+from quorate.execute.containers.packing import layer_of_programs, oci_archive, tar_of
+from quorate.node.deployment.configs import Switches
+
+pytest.importorskip("snakemake", reason="the plugin needs the extra [snakemake]")
+pytestmark = pytest.mark.slow
+
+PROGRAMS = ("bash", "cat", "cp", "head", "ln", "mkdir", "mv", "rm", "sleep", "sort", "wc")
+
+
+@pytest.fixture(scope="module")
+def net() -> Iterator[Network]:
+    require_containers()
+    with running(3, switches=Switches(containers=True)) as started:
+        yield started
+
+
+@pytest.fixture(scope="module")
+def image(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    path = tmp_path_factory.mktemp("image") / "tools.tar"
+    path.write_bytes(oci_archive([layer_of_programs(*PROGRAMS)], {}))
+    return path
+
+
+class Workflow:
+    def __init__(self, net: Network, image: Path, folder: Path) -> None:
+        self.folder = folder
+        self.image = image
+        self._home = net.home
+        self._client = net.client()
+        self._earlier = {view.job for view in self._client.list()}
+
+    def write(self, path: str, text: str) -> None:
+        (self.folder / path).parent.mkdir(parents=True, exist_ok=True)
+        (self.folder / path).write_text(dedent(text))
+
+    def read(self, path: str) -> str:
+        return (self.folder / path).read_text()
+
+    def start(self, *options: str) -> subprocess.Popen[str]:
+        command = [sys.executable, "-m", "snakemake", "--executor", "quorate", "--jobs", "4", "--scheduler", "greedy"]
+        return subprocess.Popen(
+            [*command, "--quorate-image", str(self.image), *options],
+            cwd=self.folder,
+            env=os.environ | {"QUORATE_HOME": str(self._home)},
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+        )
+
+    def run(self, *options: str, exit_code: int = 0) -> str:
+        process = self.start(*options)
+        printed, _ = process.communicate(timeout=HUNG_S)
+        assert process.returncode == exit_code, printed
+        return printed
+
+    def list_jobs(self) -> list:
+        return [view for view in self._client.list() if view.job not in self._earlier]
+
+
+@pytest.fixture
+def flow(net: Network, image: Path, tmp_path: Path) -> Workflow:
+    (tmp_path / "flow").mkdir()
+    return Workflow(net, image, tmp_path / "flow")
+
+
+def test_a_workflow_runs_with_a_vote_and_a_receipt_for_each_step(net: Network, flow: Workflow) -> None:
+    flow.write("../fruit.txt", "pear\napple\n")
+    flow.write("ignored.yaml", "dependencies: [coreutils]\n")
+    flow.write("head.txt", "fruit\n")
+    flow.write("scripts/join.sh", 'cat "${snakemake_params[head]}" ${snakemake_input[0]} > "${snakemake_output[0]}"\n')
+    flow.write(
+        "Snakefile",
+        """
+        rule join:
+            input: lambda wildcards: checkpoints.split.get().output[0] + "/a=1.txt"
+            output: "joined.txt"
+            params: head=os.path.abspath("head.txt")
+            script: "scripts/join.sh"
+        checkpoint split:
+            input: "tmp/sorted.txt"
+            output: directory("parts"), directory("empty"), touch("split.done"), "link.txt"
+            shell: "mkdir parts empty; cat {input} > parts/a=1.txt; ln -s {input} link.txt"
+        rule sort:
+            input: "../fruit.txt"
+            output: temp("tmp/sorted.txt")
+            log: "logs/sort.log"
+            benchmark: "sort.tsv"
+            conda: "ignored.yaml"
+            resources: mem_mib=300, runtime=5
+            shell: "sort -T {resources.tmpdir} {input} > {output}; echo logged > {log}; echo printed; echo > side"
+        """,
+    )
+    printed = flow.run()
+    assert flow.read("joined.txt") == "fruit\napple\npear\n"
+    assert flow.read("link.txt") == "apple\npear\n"
+    assert flow.read("logs/sort.log") == "logged\nprinted\n"
+    assert [name for name in ("tmp/sorted.txt", "side", "empty") if (flow.folder / name).exists()] == ["empty"]
+    assert printed.count("3 of 3 agree") == 3
+    assert "does not declare 'side'" in printed
+    assert "UNCHECKED" not in printed
+    assert printed.index("providers of each job can read") < printed.index("Execute 1 jobs")
+    (first,) = [view for view in flow.list_jobs() if view.name == "sort"]
+    assert (first.memory_bytes_max, first.run_ms_max) == (300 * 2**20, 300_000)
+    receipts = [line.split("\t")[0] for line in flow.read("quorate-receipts/steps.tsv").splitlines()]
+    assert len(receipts) == 3
+    assert quorate(net.home, "verify", str(flow.folder / receipts[0])).returncode == 0
+    assert "Nothing to be done" in flow.run()
+
+
+def test_a_python_script_needs_no_snakemake_in_its_image(flow: Workflow) -> None:
+    library = Path(sysconfig.get_path("stdlib"))
+    modules = [path for path in library.rglob("*.py") if not {"test", "site-packages", "idlelib"} & set(path.parts)]
+    files = {f"python/lib/{library.name}/{path.relative_to(library)}": path.read_bytes() for path in modules}
+    extensions = sorted(library.glob("lib-dynload/*.so"))
+    files |= {f"python/lib/{library.name}/lib-dynload/{path.name}": path.read_bytes() for path in extensions}
+    files["bin/python"] = Path(sys.executable).read_bytes()
+    layers = [layer_of_programs(*PROGRAMS, sys.executable), tar_of(files)]
+    (flow.folder / "python.tar").write_bytes(oci_archive(layers, {"config": {"Env": ["PYTHONHOME=/python"]}}))
+    flow.write(
+        "wrappers/greet/wrapper.py",
+        """
+        from snakemake.shell import shell
+        shell("echo {snakemake.params.word} {snakemake.wildcards.name} > {snakemake.output}")
+        """,
+    )
+    flow.write(
+        "Snakefile",
+        """
+        container: "python.tar"
+        rule greet:
+            output: "{name}.txt"
+            params: word="hello"
+            wrapper: "file:wrappers/greet"
+        """,
+    )
+    flow.write("wrappers/greet/environment.yaml", "dependencies: [python]\n")
+    flow.run("ann.txt")
+    assert flow.read("ann.txt") == "hello ann\n"
+
+
+def test_failures_are_explained_and_unchecked_files_are_named(flow: Workflow) -> None:
+    flow.write("extra.txt", "more\n")
+    flow.write(
+        "Snakefile",
+        """
+        rule all:
+            input: "last.txt", "extra.out"
+        rule first:
+            output: "first.txt"
+            shell: "echo 1 > {output}; echo > side"
+        rule middle:
+            input: "first.txt"
+            output: "middle.txt"
+            run: shell("cat {input} > {output}")
+        rule last:
+            input: "middle.txt"
+            output: "last.txt"
+            shell: "cat {input} > {output}"
+        rule extra:
+            output: "extra.out"
+            retries: 1
+            shell: "cat extra.txt > {output}"
+        """,
+    )
+    printed = flow.run("--keep-going", "--quorate-unchecked", "first", "--quorate-local", "middle", exit_code=1)
+    assert "pass --quorate-files extra.txt" in printed
+    assert "No such file" in printed
+    assert sorted(view.name for view in flow.list_jobs()) == ["extra", "extra", "first", "last"]
+    assert not (flow.folder / "side").exists()
+    printed = flow.run("--quorate-local", "middle", "--quorate-files", "extra.txt")
+    assert flow.read("extra.out") == "more\n"
+    assert "follow from that: 'first.txt', 'last.txt', 'middle.txt'\n" in printed
+
+
+def test_nothing_is_paid_for_refused_rules_or_beyond_the_budget(flow: Workflow) -> None:
+    flow.write(
+        "Snakefile",
+        """
+        rule gpu:
+            input: "plain.txt"
+            output: "gpu.txt"
+            resources: gpu=1
+            shell: "echo > {output}"
+        rule plain:
+            output: "plain.txt"
+            shell: "echo > {output}"
+        """,
+    )
+    assert "rule gpu cannot run on Quorate, because it needs the resource gpu; fix:" in flow.run(exit_code=1)
+    assert "higher --quorate-budget" in flow.run("plain.txt", "--quorate-budget", "0.00001", exit_code=1)
+    assert flow.list_jobs() == []
+    flow.run("plain.txt", "--quorate-budget", "2")
+    assert [view.price_max_micro <= 2_000_000 for view in flow.list_jobs()] == [True]
+
+
+def test_an_interrupt_cancels_and_a_killed_run_does_not_pay_again(flow: Workflow) -> None:
+    flow.write("Snakefile", 'rule slow:\n    output: "out"\n    shell: "sleep {config[s]}; echo done > {output}"\n')
+    process = flow.start("--config", "s=300")
+    until(lambda: any(view.round for view in flow.list_jobs()), 60, 0.1)
+    process.send_signal(signal.SIGINT)
+    process.communicate(timeout=HUNG_S)
+    assert [view.state for view in flow.list_jobs()] == ["cancelled"]
+
+    process = flow.start("--nolock", "--config", "s=2")
+    until(lambda: sum(view.round > 0 for view in flow.list_jobs()) == 2, 60, 0.1)
+    process.kill()
+    process.communicate()
+    flow.run("--rerun-incomplete", "--config", "s=2")
+    assert flow.read("out") == "done\n"
+    assert len(flow.list_jobs()) == 2
+
+
+def test_a_large_file_stays_at_the_providers_while_it_is_unchanged(net: Network, flow: Workflow) -> None:
+    flow.write(
+        "Snakefile",
+        """
+        rule all:
+            input: "size", "changed"
+        rule make:
+            output: "large"
+            shell: "head -c 70000000 /dev/zero > {output}"
+        rule size:
+            input: "large"
+            output: "size"
+            shell: "wc -c < {input} > {output}"
+        rule change:
+            input: "large", "size"
+            output: touch("flag")
+            localrule: True
+            shell: "truncate -s 5 large"
+        rule changed:
+            input: "large", "flag"
+            output: "changed"
+            shell: "wc -c < large > {output}"
+        """,
+    )
+    flow.run()
+    assert (flow.read("size"), flow.read("changed")) == ("70000000\n", "5\n")
+    assert net.client().list_data() == ()  # an upload would have left an automatic data set
