@@ -31,7 +31,8 @@ class GivenData(NamedTuple):
 
     @property
     def paths(self) -> list[str]:
-        return [*(file.path for each in self.sets for file in each.files), *(file.path for file in self.local_files)]
+        of_sets = (file.path for each in self.sets for file in each.visible_files)
+        return [*of_sets, *(file.path for file in self.local_files)]
 
     def with_files(self, more: Sequence[LocalFile]) -> GivenData:
         return self._replace(local_files=tuple(sorted((*self.local_files, *more))))

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from quorate.errors import InvalidField, MalformedBytes, TooLarge
 from quorate.model.job import INPUT_BYTES_MAX
-from quorate.model.job_parts.dataset import DATA_FILES_MAX, HIDDEN_PATH, JOB_SETS_MAX, DataFile, DataSet
+from quorate.model.job_parts.dataset import DATA_FILES_MAX, JOB_SETS_MAX, DataFile, DataSet
 from quorate.model.runs.large_files import LARGE_RESULTS_FILE, LargeFile, LargeFiles
 from quorate.model.runs.output import Output
 from quorate.model.runs.trap import RunStatus
@@ -100,9 +100,7 @@ def _list_folders(path: str) -> Iterable[str]:
 
 
 def _hide_files(data: DataSet, stays: Callable[[str], bool]) -> DataSet:
-    """Hide the files that do not stay. The sizes are kept, so the set has the same chunks and the same digest."""
-    files = (file if stays(file.path) else DataFile(HIDDEN_PATH, file.size_bytes) for file in data.files)
-    return replace(data, files=tuple(files))
+    return data.select(file.path for file in data.visible_files if stays(file.path))
 
 
 def _require_listed(state: DataSet, output: Output) -> None:
