@@ -207,6 +207,7 @@ class RunEnd(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields
     exit_code: int = 0
     guest_memory_bytes: int = 0
     files: RunFiles = ()
+    removed: tuple[str, ...] = ()
 
 
 class FailedCommand(NamedTuple):
@@ -271,6 +272,8 @@ class Execution(msgspec.Struct, frozen=True, kw_only=True):
     """Whether a crashed run was repeated to measure the fuel to bill. The times include the repeats."""
     incomplete_patterns: tuple[str, ...] = ()
     """The patterns of the job's `vote_on` that name something which a result cannot contain, such as a link."""
+    removed: tuple[str, ...] = ()
+    """For a segment of a chain: the paths of the inputs that are missing at the end."""
 
 
 class Tail(NamedTuple):

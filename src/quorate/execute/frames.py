@@ -13,6 +13,7 @@ import msgspec
 
 from quorate.errors import MalformedBytes, QuorateError
 from quorate.execute.engine import Limits, RunEnd
+from quorate.model.runs.output import RemovedPaths
 from quorate.model.runs.trap import RunStatus
 from quorate.model.runs.workspace import RunFiles, Workspace
 from quorate.model.units import KIB, MIB
@@ -181,6 +182,7 @@ class DoneTask(Frame, frozen=True):
     cpu_us: int
     wall_us: int
     files: RunFiles = ()
+    removed: RemovedPaths = ()
 
 
 class DoneBatch(Frame, frozen=True):

@@ -55,6 +55,10 @@ class Guest(NamedTuple):
     """The engine version in the agreement, if all members must use the same version."""
     bills_crashes_by_use: bool = False
 
+    @property
+    def run_input(self) -> RunInput:
+        return RunInput(self.workspace, self.arguments, self.inputs)
+
 
 def guest_of(core: JobCore, plaintext: bytes, modules: tuple[Module, ...], blobs: dict[str, bytes]) -> Guest:
     """Build a job's `Guest` from its decrypted input. `core` is the job's signed description. Raise MalformedBytes if

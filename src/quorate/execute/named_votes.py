@@ -90,7 +90,7 @@ def _arrange_voted(contents: Mapping[str, _Content], record: Sequence[RunFile], 
     large = select_large_paths(sizes, INLINE_TOTAL_BYTES_MAX - files_bytes(record)) if sizes else []
     files = [RunFile(path, _read(contents[path], folder)) for path in contents.keys() - set(large)]
     if large:
-        listed = tuple(_store(path, contents[path], folder) for path in large)
+        listed = tuple(store_as_large(path, contents[path], folder) for path in large)
         files.append(RunFile(LARGE_RESULTS_FILE, encode(LargeFiles(files=listed))))
     return _sort((*files, *record))
 
@@ -123,12 +123,14 @@ def _read(content: _Content, folder: str) -> bytes:
     return Path(folder, content.path).read_bytes() if isinstance(content, LargeFile) else content
 
 
-def _store(path: str, content: _Content, folder: str) -> LargeFile:
+def store_as_large(path: str, content: _Content, folder: str) -> LargeFile:
+    """Write a file into the directory of a run's large files, unless it is large already, and describe it."""
     if isinstance(content, LargeFile):
         return content
     assert folder, "a result that exceeds the inline limit has a directory"
     place = Path(folder, path)
     place.parent.mkdir(parents=True, exist_ok=True)
+    place.unlink(missing_ok=True)  # an earlier choice of large files may have included it
     with place.open("xb") as file:
         file.write(content)
     return LargeFile(path, len(content), sha256(content).digest())

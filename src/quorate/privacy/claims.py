@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 from msgspec.structs import replace
 
 from quorate.crypto.digests import blob_digest
+from quorate.crypto.segment_links import tag_input
+from quorate.errors import MalformedBytes, TooLarge
 from quorate.execute.engine import Execution
 from quorate.execute.named_votes import DividedExecution
-from quorate.model.claim import BY_PROCESSOR_TIME, ClaimBody, Vote
+from quorate.model.claim import BY_PROCESSOR_TIME, ClaimBody, SegmentLink, Vote
+from quorate.model.job_parts.dataset import DataSet
 from quorate.model.runs.output import ArrayLog, ArrayOutcome, ElementOutcome, Log, Output
+from quorate.model.runs.segments import asks_for_next, next_input
 from quorate.model.runs.trap import NO_MATCH
-from quorate.model.runs.workspace import files_bytes
+from quorate.model.runs.workspace import RunInput, files_bytes
 from quorate.model.serialization.codec import encode
 from quorate.model.units import Digest, Fuel
 
@@ -41,13 +47,33 @@ def plain_outcome(execution: Execution) -> tuple[bytes, bytes]:
         ends = execution.ends
         outcomes = tuple(ElementOutcome(str(end.status), end.exit_code, end.output, end.files) for end in ends)
         return encode(ArrayOutcome(outcomes=outcomes)), encode(ArrayLog(logs=tuple(end.log for end in ends)))
+    return encode(build_output(execution)), encode(Log(stderr=execution.log))
+
+
+def build_output(execution: Execution) -> Output:
+    """Return the output of a single run."""
     output = Output(
-        status=str(execution.status), exit_code=execution.exit_code, stdout=execution.output, files=execution.files
+        status=str(execution.status),
+        exit_code=execution.exit_code,
+        stdout=execution.output,
+        files=execution.files,
+        removed=execution.removed,
     )
     if isinstance(execution, DividedExecution):
         status = NO_MATCH if execution.unmatched else output.status
         output = replace(output, status=status, vote_on=execution.vote_on, unmatched=execution.unmatched)
-    return encode(output), encode(Log(stderr=execution.log))
+    return output
+
+
+def build_link(given: RunInput, execution: Execution, state: DataSet | None) -> SegmentLink:
+    """Return the link in the vote on a segment with the input `given`. `state` has the large files of its result."""
+    assert given.workspace.segment is not None
+    following = b""
+    if asks_for_next(given.workspace.segment, execution.status, execution.exit_code):
+        # All members get the same error, and so does the client, which can show it to the user.
+        with suppress(TooLarge, MalformedBytes):
+            following = tag_input(next_input(given, build_output(execution), state))
+    return SegmentLink(start=tag_input(given), next=following)
 
 
 def encode_unchecked(execution: Execution) -> bytes:

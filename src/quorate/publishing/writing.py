@@ -247,6 +247,9 @@ async def read_voted_run(client: Client, job: str, draft: LargeFolderDraft) -> V
         message = "a bundle records all output of a run, but this job has voted only on the files of its --vote-on"
         raise InvalidField(message, field="job", fix="run the job again without that option")
     original = await client.team.open_job(view.job, require_bundle_terms)
+    if original.core.segment:
+        message = f"a bundle records one whole run, but this job is segment {original.core.segment} of a chain"
+        raise InvalidField(message, field="job", fix="run the job again without --checkpoint-exit-code")
     found = await client.result(view.job)
     (result,) = found.elements()
     if found.earlier or not result.ok:

@@ -56,6 +56,7 @@ from quorate.execute.native.store import OVERWRITTEN_NOTE, NativeStore
 from quorate.execute.pool.worker_count import slots_default
 from quorate.execute.runtimes.published import PublishedRuntime, runtime_of
 from quorate.execute.sandbox.backend import MACHINE, NAMESPACES, choose_own_backend
+from quorate.execute.segment_state import complete_segment
 from quorate.files.user_notes import ProgressNote
 from quorate.model.job import JobCore
 from quorate.model.job_parts.dataset import BLOCK_BYTES, DATA_BYTES_MAX, DataFile, DataSet, chunk_count
@@ -63,8 +64,12 @@ from quorate.model.locks.source_lock import SourceLock
 from quorate.model.network import LIMITS_MAX
 from quorate.model.program import NATIVE
 from quorate.model.runs.large_files import LocalFile
+from quorate.model.runs.output import Output
 from quorate.model.runs.trap import NO_MATCH, RunStatus, is_votable
+from quorate.model.runs.workspace import RunInput
+from quorate.model.serialization.codec import decode
 from quorate.model.units import DIGEST_BYTES, MIB, Digest, Millis, NodeId
+from quorate.privacy.claims import build_output
 
 if TYPE_CHECKING:
     from quorate.execute.pool.placement import PoolSettings
@@ -91,6 +96,8 @@ class RanHere(_RunEnds):
     memory_peak_bytes = 0
     disk_peak_bytes = 0
     result_folder: LocalResultFolder | None = None
+    output: Output | None = None
+    """The output of a single run, as members would vote on it. Its large files are in `result_folder`."""
 
     def close(self) -> None:
         """Remove the large files that were not saved. Otherwise they stay as long as anything refers to them."""
@@ -180,7 +187,7 @@ async def arun_here(
             )
             stack.push(partial(_close_after_error, folder))
         if place.workers and not kind.has_wheels and (execution := await place.workers(task, watch)):
-            return describe_execution(_divide(execution, task), core.run_ms_most)
+            return describe_execution(_complete(execution, task, draft), core.run_ms_most)
         if kind.has_wheels and mounts_files and find_array(task) and choose_own_backend().name != MACHINE:
             slots = count_slots(task.limits.cpu_cores, task.limits.memory_bytes)
         engine = _engine(task, slots, stack, note, place)
@@ -196,14 +203,18 @@ async def arun_here(
             noting = asyncio.create_task(_note_compiling(size_bytes, partial(arrays.glimpse, task.id), note))
             stack.callback(noting.cancel)
         execution = await watched(arrays.run(task, core.run_ms_most), lambda: arrays.glimpse(task.id), watch)
-        return describe_execution(_divide(execution, task), core.run_ms_most, folder)
+        return describe_execution(_complete(execution, task, draft), core.run_ms_most, folder)
 
 
-def _divide(execution: Execution, task: Task) -> Execution:
-    """Set apart what a vote would not cover, so that a local run shows what the job's patterns select."""
-    if not task.workspace.vote_on:
-        return execution
-    return divide_execution(execution, task.workspace.vote_on, task.result_folder)
+def _complete(execution: Execution, task: Task, draft: Draft) -> Execution:
+    """Return the result as a member would vote on it, so that a local run shows what the job's patterns select, and a
+    segment passes on the same state."""
+    if task.workspace.vote_on:
+        execution = divide_execution(execution, task.workspace.vote_on, task.result_folder)
+    if task.workspace.segment:
+        given = decode(draft.input, RunInput)
+        execution = complete_segment(execution, given, task.result_folder, is_private=draft.private)
+    return execution
 
 
 async def _note_compiling(size_bytes: int, glimpse: Callable[[], Glimpse | None], note: Callable[[str], None]) -> None:
@@ -475,7 +486,10 @@ def describe_execution(
         status = NO_MATCH if execution.unmatched else elements[0].status
         elements = (replace(elements[0], status=status, unchecked=unchecked, unmatched=execution.unmatched),)
         logs = (unchecked.log,)
+    if execution.removed:
+        elements = (replace(elements[0], removed=execution.removed),)
     ran = RanHere(elements, logs, execution.fuel_used)
+    ran.output = None if execution.ends else build_output(execution)
     ran.memory_peak_bytes = execution.memory_peak_bytes
     ran.disk_peak_bytes = execution.disk_peak_bytes
     ran.result_folder = folder

@@ -56,6 +56,8 @@ class Element:
 
     If the job has `vote_on`, `files` has only the voted files, `written` is empty, and `unchecked` has everything else.
     `unmatched` then lists the patterns for which the run has left no file, or one that cannot be returned.
+
+    For a segment of a chain, `files` has the whole state, and `removed` names the user's inputs that the run deleted.
     """
 
     place: int
@@ -66,6 +68,7 @@ class Element:
     record: bytes = field(repr=False, default=b"")
     unchecked: Unchecked | None = field(repr=False, default=None)
     unmatched: tuple[str, ...] = field(repr=False, default=())
+    removed: tuple[str, ...] = field(repr=False, default=())
 
     @property
     def ok(self) -> bool:
@@ -103,7 +106,7 @@ def elements_of(
     """Return the elements in the order of their inputs. An ordinary job has one, whose large files are at `source`."""
     if isinstance(opened, Output):
         element = element_of(0, opened.status, opened.exit_code, opened.stdout, opened.files, source)
-        return (dataclasses.replace(element, unchecked=unchecked, unmatched=opened.unmatched),)
+        return (dataclasses.replace(element, unchecked=unchecked, unmatched=opened.unmatched, removed=opened.removed),)
     outcomes = enumerate(opened.outcomes)
     return tuple(element_of(place, end.status, end.exit_code, end.output, end.files) for place, end in outcomes)
 

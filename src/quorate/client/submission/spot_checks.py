@@ -302,7 +302,8 @@ def _outcome(run: Element) -> ElementOutcome:
         RunFile(path, content if isinstance(content, bytes) else encode(LargeFiles(files=(content.file,))))
         for path, content in sorted(list_contents(run.files).items())
     )
-    return ElementOutcome(run.status, run.exit_code, run.written, files)
+    removed = tuple(RunFile(f"{path}/", b"") for path in run.removed)  # no file can have such a path
+    return ElementOutcome(run.status, run.exit_code, run.written, files + removed)
 
 
 def _mark_wrong(view: JobView, result: Result, why: str) -> Result:

@@ -164,6 +164,9 @@ def copy_of(original: OriginalJob, changes: CopyChanges, note: Callable[[str], N
     """Return the draft of a copy of `original` with the `changes`. Raises a UserError."""
     core = original.core
     before = original.files
+    if core.segment:
+        message = f"the job is segment {core.segment} of a chain, and a single segment cannot be copied"
+        raise InvalidField(message, field="job", fix="save its files with quorate team files, and use quorate run")
     if changes.input is not None and core.elements > 1:
         raise InvalidField(
             "the input of an array job cannot be replaced, because each run has its own",
@@ -264,7 +267,6 @@ def _draft_unchanged(original: OriginalJob) -> Draft:
         data=core.data,
         votes_on_files=core.votes_on_files,
         scratch_bytes=core.scratch_bytes,
-        segment=core.segment,
     )
 
 

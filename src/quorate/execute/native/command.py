@@ -6,6 +6,7 @@ from __future__ import annotations
 import msgspec
 
 from quorate.crypto.digests import digest
+from quorate.crypto.segment_links import vary_seed
 from quorate.errors import InvalidField
 from quorate.execute.determinism.pinning import pinned
 from quorate.execute.engine import OUTPUT_BYTES_MAX, Task
@@ -15,7 +16,8 @@ from quorate.execute.sandbox.command import JailCommand, JailMount
 from quorate.model.locks.environment_lock import PYTHON_2_VERSION, EnvironmentLock
 from quorate.model.locks.source_lock import decode_lock
 from quorate.model.locks.wheel_lock import WheelLock
-from quorate.model.runs.run_settings import SETTINGS_FILE
+from quorate.model.runs.run_settings import SETTINGS_FILE, RunSettings
+from quorate.model.runs.segments import list_folders_above
 from quorate.model.serialization.codec import decode
 
 PYTHON = "/usr/bin/python3"
@@ -50,7 +52,7 @@ def checked_lock(task: Task) -> WheelLock | EnvironmentLock:
 
 
 def large_input_paths(task: Task) -> list[str]:
-    of_sets = (file.path for data in task.workspace.data for file in data.files)
+    of_sets = (file.path for data in task.workspace.data for file in data.visible_files)
     return [*of_sets, *(file.path for file in task.local_files)]
 
 
@@ -81,7 +83,7 @@ def script_command(task: Task, mounts: tuple[JailMount, ...], starter_image: byt
 def _with_carried_starter(command: JailCommand, task: Task) -> JailCommand:
     # In edition 1 the job carries its starter. The seed omits the date, so a rerun tomorrow draws the same numbers.
     given = msgspec.msgpack.encode((command.argv, command.environment, command.stdin, command.files))
-    return pinned(command, digest("native random", task.digest, given))
+    return pinned(command, vary_seed(digest("native random", task.digest, given), task.workspace))
 
 
 def choose_disk_folder(task: Task, started_ms: int) -> str:
@@ -101,9 +103,18 @@ def _files_for_inputs(task: Task, *, is_on_disk: bool) -> dict[str, bytes]:
     return {OUTPUT_LIMIT: size_bytes.to_bytes(8, "little")} if large_input_paths(task) else {}
 
 
+def _without_replaced(settings: RunSettings, carried: set[str]) -> RunSettings:
+    """Drop the times and the empty directories of the user's machine where earlier segments have written files."""
+    times = tuple(one for one in settings.file_times if one.path not in carried)
+    folders = tuple(one for one in settings.empty_folders if carried.isdisjoint((one, *list_folders_above(one))))
+    return msgspec.structs.replace(settings, file_times=times, empty_folders=folders)
+
+
 def _with_edition_starter(command: JailCommand, task: Task, edition: Edition, starter_image: bytes) -> JailCommand:
     workspace = task.workspace
     settings = settings_of(workspace)
+    if workspace.segment:
+        settings = _without_replaced(settings, set(workspace.segment.carried))
     variables = {entry.partition("=")[0] for entry in workspace.environment}
     starter = edition_starter(edition.load_starter(), settings, variables)
     reserved = (f"{SETTINGS_FILE}/", f"{starter.path}/")  # also drop directories with these names
@@ -127,4 +138,4 @@ def _with_edition_starter(command: JailCommand, task: Task, edition: Edition, st
     )
     # The elements of an array differ only in their input, and they must not draw the same numbers.
     given = msgspec.msgpack.encode((task.args, task.stdin))
-    return pinned(command, digest("native random", settings.seed, given), edition.number)
+    return pinned(command, vary_seed(digest("native random", settings.seed, given), workspace), edition.number)

@@ -31,7 +31,7 @@ from quorate.execute.packages.tree_cache import deleted_meanwhile
 from quorate.execute.sandbox.command import LARGE_INPUT_DATE_S
 from quorate.execute.worker_jail import NOBODY
 from quorate.files.shared_folders import is_of_other_machine, mark_of_machine
-from quorate.model.job_parts.dataset import DataSet, block_count
+from quorate.model.job_parts.dataset import BLOCK_BYTES, HIDDEN_PATH, DataSet
 from quorate.model.runs.large_files import LocalFile
 
 LINGER_S = 1.0
@@ -145,7 +145,7 @@ class _PlainCopy:
                 return
             self._is_whole = False
             self.fill_count += 1
-            size_bytes = sum(data.size_bytes for data in task.workspace.data)
+            size_bytes = sum(file.size_bytes for data in task.workspace.data for file in data.visible_files)
             if task.workspace.data and not self._has_room(size_bytes):
                 raise TooLarge(
                     "the disk has too little free space to decrypt the data sets",
@@ -195,17 +195,22 @@ class _PlainCopy:
 
     async def _write(self, task: Task, index: int) -> None:
         assert task.blocks is not None
-        block, number = memoryview(b""), 0
+        block = memoryview(b"")  # the bytes that have been decrypted from `position` on
+        position = 0
         for file in task.workspace.data[index].files:
+            if file.path == HIDDEN_PATH:
+                block = block[file.size_bytes :]
+                position += file.size_bytes
+                continue
             path = self.folder / file.path
             path.parent.mkdir(parents=True, exist_ok=True)
             path.unlink(missing_ok=True)  # a file left by an earlier `fill` is read-only
             with path.open("wb") as target:
                 while left := file.size_bytes - target.tell():
                     if not block:
-                        block = memoryview(await task.blocks(index, number))
-                        number += block_count(len(block))
-                    await asyncio.to_thread(target.write, block[:left])
+                        number, offset = divmod(position, BLOCK_BYTES)
+                        block = memoryview(await task.blocks(index, number))[offset:]
+                    position += await asyncio.to_thread(target.write, block[:left])
                     block = block[left:]
 
     def _hand_over(self) -> None:

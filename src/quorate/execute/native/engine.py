@@ -21,6 +21,7 @@ import msgspec
 from quorate.errors import QuorateError, QuotaReached, UserError, WorldError
 from quorate.execute.determinism.pinning import pinned
 from quorate.execute.engine import Batch, Execution, Glimpse, RunEnd, Task
+from quorate.execute.kind import build_segment_refusal
 from quorate.execute.limits.allowance import Allowance, charged
 from quorate.execute.limits.cpu_share import WHOLE_CORE
 from quorate.execute.limits.machine_memory import memory_available
@@ -186,6 +187,8 @@ class NativeScripts(SandboxEngine):
         # If the task records what it reads (`is_observed`), its caller splits it into steps.
         if task.is_observed or not has_separate_steps(task):
             return await self._run_step(task)
+        if task.workspace.segment:
+            raise build_segment_refusal("a project whose steps have separate sandboxes")
         checked_lock(task)
         chain = StepChain(task)
         try:

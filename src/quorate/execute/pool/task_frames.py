@@ -37,7 +37,10 @@ def order(number: int, task: Task) -> frames.RunTask:
 
 
 def without_keys(workspace: Workspace) -> Workspace:
-    """Return the workspace with zeroed data set keys. A worker must request decrypted blocks; see `feed`."""
+    """Return the workspace with zeroed keys. A worker must request decrypted blocks; see `feed`."""
+    if segment := workspace.segment:
+        keyless = msgspec.structs.replace(segment, key=bytes(len(segment.key)))
+        workspace = msgspec.structs.replace(workspace, segment=keyless)
     data = tuple(msgspec.structs.replace(one, key=bytes(len(one.key))) for one in workspace.data)
     return msgspec.structs.replace(workspace, data=data) if data else workspace
 
@@ -120,6 +123,7 @@ def execution(frame: frames.DoneTask | frames.DoneBatch, child: Child, task: Tas
         exit_code=frame.exit_code,
         output=frame.output,
         files=frame.files,
+        removed=frame.removed,
         log=frame.log,
         fuel_used=frame.fuel_used,
         guest_memory_bytes=frame.guest_memory_bytes,

@@ -97,6 +97,8 @@ class JailCommand(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the execution reports which files the command read. This needs the shim."""
     vote_on: tuple[str, ...] = ()
     """The job's patterns. The execution reports those that name something which was left out of the result."""
+    carried: tuple[str, ...] | None = None
+    """For a segment of a chain: the inputs to return even if unchanged. The execution then names the missing ones."""
 
     @property
     def needs_disk(self) -> bool:

@@ -105,7 +105,8 @@ class SandboxEngine(ABC):
 
         The command's mounts are relative to `base`. `handles` has the file descriptors for large inputs and results.
         """
-        command = msgspec.structs.replace(command, vote_on=task.workspace.vote_on)
+        carried = task.workspace.segment.carried if task.workspace.segment else None
+        command = msgspec.structs.replace(command, vote_on=task.workspace.vote_on, carried=carried)
         clock = asyncio.get_running_loop().time
         began = clock()
         self.glimpses[task.id] = Glimpse()

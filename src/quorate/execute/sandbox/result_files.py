@@ -23,10 +23,12 @@ _SET_BY_SHIM_NS = 2**32 * 10**9
 
 
 class FilesLeft(NamedTuple):
-    """The new and changed files, and the paths of the entries that a result cannot contain."""
+    """The new and changed files, and the paths of the entries that a result cannot contain. For a segment of a
+    chain, `missing` has the paths of the inputs that no longer exist."""
 
     files: tuple[RunFile, ...]
     left_out: list[str]
+    missing: tuple[str, ...] = ()
 
 
 def collect_files(command: JailCommand, printed_bytes: int, result_folder: int | None = None) -> FilesLeft | None:
@@ -38,8 +40,12 @@ def collect_files(command: JailCommand, printed_bytes: int, result_folder: int |
     """
     work = scratch.place(command.folder)
     if work.is_symlink() or not work.is_dir():  # a link would lead this process to the provider's own files
-        return FilesLeft(files=(), left_out=["."])
+        return FilesLeft(files=(), left_out=["."], missing=tuple(sorted(_list_segment_inputs(command))))
     sources, left_out = _find_results(command, work)
+    missing = {path for path in _list_segment_inputs(command) - sources.keys() if not _is_present(command, work, path)}
+    if command.inputs_layer:  # an unchanged large file of an earlier segment is only in the overlay's lower layer
+        unchanged = set(command.carried or ()) - missing - sources.keys()
+        sources |= {path: scratch.BASE / command.inputs_layer / path for path in unchanged}
     sizes = {path: source.lstat().st_size for path, source in sources.items()}
     total_bytes = printed_bytes + sum(len(path.encode()) + size for path, size in sizes.items())
     if total_bytes > command.limits.output_bytes or len(sizes) > FILES_MAX:
@@ -53,7 +59,7 @@ def collect_files(command: JailCommand, printed_bytes: int, result_folder: int |
         files.append(store_large_files({path: sources[path] for path in large}, result_folder, command.reserve_bytes))
     if files_bytes(files) > room_bytes:
         return None
-    return FilesLeft(tuple(sorted(files, key=lambda file: file.path)), left_out)
+    return FilesLeft(tuple(sorted(files, key=lambda file: file.path)), left_out, tuple(sorted(missing)))
 
 
 def match_left_out(left_out: Sequence[str], vote_on: tuple[str, ...]) -> tuple[list[str], tuple[str, ...]]:
@@ -90,6 +96,8 @@ def _find_results(command: JailCommand, work: Path) -> tuple[dict[str, Path], li
     before |= {target.removeprefix(f"{command.inputs_target}/"): source for target, source in inputs.items()}
     if command.inputs_layer:  # the overlay copies a file that is opened for writing, even if nothing is written
         before |= {path: Path(entry) for path, entry in _list_entries(scratch.BASE / command.inputs_layer, "")}
+    for path in command.carried or ():
+        before.pop(path, None)
     sources = {}
     left_out = []
     for path, entry in _list_entries(work, ""):
@@ -104,6 +112,28 @@ def _find_results(command: JailCommand, work: Path) -> tuple[dict[str, Path], li
         elif moved or _is_written(command, status) or _differs(work / path, status, before.get(path)):
             sources[path] = moved or work / path
     return sources, left_out
+
+
+def _list_segment_inputs(command: JailCommand) -> set[str]:
+    """Return the paths of all inputs in the working directory, or none unless the command is a segment of a chain."""
+    if command.carried is None:
+        return set()
+    prefix = f"{command.folder}/"
+    paths = {file.path for file in command.files}
+    paths |= {link.removeprefix(prefix) for link in command.links if link.startswith(prefix)}
+    if command.inputs_layer:
+        paths |= {path for path, _ in _list_entries(scratch.BASE / command.inputs_layer, "")}
+    return paths
+
+
+def _is_present(command: JailCommand, work: Path, path: str) -> bool:
+    """Return whether the program would still find its input at `path`. No link is followed."""
+    top = scratch.MERGED if command.inputs_layer else work
+    if any(os.path.islink(top / parent) for parent in reversed(Path(path).parents[:-1])):
+        return False
+    if os.path.islink(top / path):
+        return os.readlink(top / path) == command.links.get(f"{command.folder}/{path}")
+    return os.path.isfile(top / path)
 
 
 def _is_reserved(command: JailCommand, path: str) -> bool:

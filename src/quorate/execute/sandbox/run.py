@@ -340,6 +340,7 @@ class _Jail:
             output=bytes(self._output.kept),
             log=bytes(self._log.kept),
             files=collected.files,
+            removed=collected.missing,
             incomplete_patterns=incomplete_patterns,
         )
 

@@ -5,14 +5,14 @@ by its digest in a `LargeFiles` list. That list is an ordinary file of the resul
 all cover it (docs/adr/jobs.md). `PACKAGES` is the job's hidden directory `.packages/`.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Annotated, NamedTuple
 
 import msgspec
 
 from quorate.model.job_parts.dataset import DataBytes
-from quorate.model.runs.workspace import FILES_MAX, PACKAGES, FilePath, require_paths
-from quorate.model.serialization.codec import Part, Value
+from quorate.model.runs.workspace import FILES_MAX, PACKAGES, FilePath, RunFile, require_paths
+from quorate.model.serialization.codec import Part, Value, decode
 from quorate.model.units import MIB, Bytes32
 
 LARGE_RESULTS_FILE = PACKAGES + "large-results"
@@ -55,6 +55,12 @@ class LargeFiles(Value, frozen=True, tag="large_files"):
     @property
     def size_bytes(self) -> int:
         return sum(file.size_bytes for file in self.files)
+
+
+def read_large_files(files: Sequence[RunFile]) -> tuple[LargeFile, ...]:
+    """Return the large files that are listed among a result's ordinary `files`. Raises MalformedBytes."""
+    listing = next((file.content for file in files if file.path == LARGE_RESULTS_FILE), None)
+    return () if listing is None else decode(listing, LargeFiles).files
 
 
 def select_large_paths(sizes: Mapping[str, int], room_bytes: int = INLINE_TOTAL_BYTES_MAX) -> list[str]:

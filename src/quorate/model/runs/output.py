@@ -19,6 +19,7 @@ INCOMPLETE_REMARK = b"named by --vote-on, but left out: "
 """Begins a line of the unchecked log if a pattern names something that a result cannot contain, such as a link."""
 ExitCode = Annotated[int, msgspec.Meta(ge=-(1 << 31), lt=1 << 32)]
 """The exit code of a guest: any 32 bits, read as a signed or unsigned number."""
+RemovedPaths = Annotated[tuple[FilePath, ...], msgspec.Meta(max_length=FILES_MAX + DATA_FILES_MAX)]
 
 
 class Output(Value, frozen=True, tag="output"):
@@ -40,9 +41,7 @@ class Output(Value, frozen=True, tag="output"):
     files: RunFiles
     vote_on: Annotated[VoteOn, Since(NAMED_VOTE_PROTOCOL)] = ()
     unmatched: Annotated[VoteOn, Since(NAMED_VOTE_PROTOCOL)] = ()
-    removed: Annotated[
-        tuple[FilePath, ...], msgspec.Meta(max_length=FILES_MAX + DATA_FILES_MAX), Since(SEGMENT_PROTOCOL)
-    ] = ()
+    removed: Annotated[RemovedPaths, Since(SEGMENT_PROTOCOL)] = ()
 
 
 class Log(Value, frozen=True, tag="log"):

@@ -13,11 +13,11 @@ from msgspec.structs import replace
 from quorate.errors import InvalidField, MalformedBytes, TooLarge
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.job_parts.dataset import DATA_FILES_MAX, JOB_SETS_MAX, DataFile, DataSet
-from quorate.model.runs.large_files import LARGE_RESULTS_FILE, LargeFile, LargeFiles
+from quorate.model.runs.large_files import LargeFile, read_large_files
 from quorate.model.runs.output import Output
 from quorate.model.runs.trap import RunStatus
 from quorate.model.runs.workspace import FILES_MAX, PACKAGES, RunInput, Segment
-from quorate.model.serialization.codec import decode, encode
+from quorate.model.serialization.codec import encode
 from quorate.model.units import MIB
 
 
@@ -33,8 +33,7 @@ def can_be_state(path: str) -> bool:
 
 def list_large_state(output: Output) -> tuple[LargeFile, ...]:
     """Return the large files of a segment's result, in the order of their data set. Raises MalformedBytes."""
-    listing = next((file.content for file in output.files if file.path == LARGE_RESULTS_FILE), None)
-    return () if listing is None else decode(listing, LargeFiles).files
+    return read_large_files(output.files)
 
 
 def list_state(output: Output) -> tuple[str, ...]:
@@ -52,9 +51,9 @@ def build_input_filter(segment: Segment, output: Output) -> Callable[[str], bool
     """Return a function that tells whether an input of this segment, given by its path, stays as it is in the next."""
     state = set(list_state(output))
     # An input can be in the way without being listed as removed, if the vote's patterns do not match it.
-    folders = {folder for path in state for folder in _list_folders(path)}
+    folders = {folder for path in state for folder in list_folders_above(path)}
     gone = state.union(folders, segment.carried, filter(can_be_state, output.removed))
-    return lambda path: path not in gone and state.isdisjoint(_list_folders(path))
+    return lambda path: path not in gone and state.isdisjoint(list_folders_above(path))
 
 
 def next_input(given: RunInput, output: Output, state: DataSet | None) -> RunInput:
@@ -93,7 +92,7 @@ def next_input(given: RunInput, output: Output, state: DataSet | None) -> RunInp
     return result
 
 
-def _list_folders(path: str) -> Iterable[str]:
+def list_folders_above(path: str) -> Iterable[str]:
     """Yield the directories above a path."""
     while path := path.rpartition("/")[0]:
         yield path

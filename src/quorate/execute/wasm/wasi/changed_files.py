@@ -1,6 +1,7 @@
 """Finds the files that a run returns: those in the working directory that are new or whose content has changed.
 
-A result holds only paths and bytes, so it omits removed files, empty directories, timestamps and symbolic links.
+A result holds only paths and bytes, so it omits removed files, empty directories, timestamps and symbolic links. A
+segment of a chain also returns the unchanged files of earlier segments, and names the inputs that it has removed.
 """
 
 from __future__ import annotations
@@ -18,7 +19,8 @@ from quorate.model.runs.workspace import FILES_MAX, PATH_BYTES_MAX, RunFile, pat
 def changed_files(tree: FileTree, task: Task, printed_bytes: int) -> tuple[tuple[RunFile, ...], str]:
     """Return the files that are new or changed, sorted by path, and a log line about omitted links. Read-only (`fixed`)
     files never count. Raises GuestStopped above a limit."""
-    sent = {file.path: file.content for file in task.workspace.files}
+    carried = set(task.workspace.segment.carried if task.workspace.segment else ())
+    sent = {file.path: file.content for file in task.workspace.files if file.path not in carried}
     found: dict[str, FileInode] = {}
     link = ""
     for path, inode in _leaves(tree):
@@ -38,6 +40,21 @@ def changed_files(tree: FileTree, task: Task, printed_bytes: int) -> tuple[tuple
         )
     remark = link and f"symbolic links such as {_quote(link)} do not come back; write a copy instead"
     return tuple(RunFile(path=path, content=found[path].read(0, found[path].size)) for path in sorted(found)), remark
+
+
+def list_missing_inputs(tree: FileTree, task: Task) -> tuple[str, ...]:
+    """Return the paths of the inputs that are no longer files. Raises GuestStopped if a read-only file has got a new
+    path, where the next segment would not find it."""
+    read_only = {file.path for data in task.workspace.data for file in data.visible_files}
+    missing = read_only.union(file.path for file in task.workspace.files)
+    for path, inode in _leaves(tree):
+        if not isinstance(inode, FileInode):
+            continue
+        if inode.fixed and path not in read_only:
+            reason = f"a segment cannot move a file of a data set, as it did to {_quote(path)}; leave it in its place"
+            raise GuestStopped(RunStatus.FILE_LIMIT, reason)
+        missing.discard(path)
+    return tuple(sorted(missing))
 
 
 def _leaves(tree: FileTree) -> Iterator[tuple[str, Inode]]:

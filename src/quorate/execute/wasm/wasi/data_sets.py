@@ -12,7 +12,7 @@ from typing import NamedTuple, TypeAlias
 
 from quorate.execute.wasm.wasi.file_content import Content
 from quorate.execute.wasm.wasi.meter import BLOCK_FUEL, BLOCKS_KEPT, FuelMeter
-from quorate.model.job_parts.dataset import BLOCK_BYTES, DataSet
+from quorate.model.job_parts.dataset import BLOCK_BYTES, HIDDEN_PATH, DataSet
 
 BlockFetcher: TypeAlias = Callable[[int, int], bytes]
 """A blocking function that returns a decrypted block, given the data set's index in the workspace and its number."""
@@ -43,7 +43,8 @@ class RecentBlocks:
         for place, one in enumerate(data):
             start, block = 0, partial(self._block, fetch, meter, place)
             for file in one.files:
-                yield f"/{file.path}", DataContent(block, start, file.size_bytes)
+                if file.path != HIDDEN_PATH:
+                    yield f"/{file.path}", DataContent(block, start, file.size_bytes)
                 start += file.size_bytes
 
     def forget(self) -> None:

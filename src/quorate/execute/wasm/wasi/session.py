@@ -4,15 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 
-from quorate.execute.engine import RunEnd, Task
+from quorate.execute.engine import FUEL_MAX, RunEnd, Task
 from quorate.execute.wasm.wasi.abi import CallRefused, Errno
-from quorate.execute.wasm.wasi.changed_files import changed_files
+from quorate.execute.wasm.wasi.changed_files import changed_files, list_missing_inputs
 from quorate.execute.wasm.wasi.checkpoints import SaveTaker
 from quorate.execute.wasm.wasi.descriptors import OpenFiles
 from quorate.execute.wasm.wasi.file_content import Mount
 from quorate.execute.wasm.wasi.meter import PIECE_BYTES, FuelMeter, FuelTank, GuestMemory, GuestStopped
 from quorate.execute.wasm.wasi.streams import GuestListener, GuestStreams
 from quorate.execute.wasm.wasi.tree import FileTree
+from quorate.model.runs.segments import asks_for_next
 from quorate.model.runs.trap import FAILURES, RunStatus
 from quorate.model.runs.workspace import RunFile
 
@@ -85,17 +86,27 @@ class WasiSession:
         ended = self.ending or ended
         status, exit_code, streams = ended.status, ended.exit_code, self.streams
         files: tuple[RunFile, ...] = ()
+        removed: tuple[str, ...] = ()
         remark = ""
-        if self.tree.changed and status in (RunStatus.SUCCESS, RunStatus.NONZERO_EXIT):
+        segment = self.task.workspace.segment
+        if (self.tree.changed or segment) and status in (RunStatus.SUCCESS, RunStatus.NONZERO_EXIT):
             try:
+                missing = self._list_missing_inputs() if segment else ()
                 files, remark = changed_files(self.tree, self.task, len(streams.output))
+                removed = missing
             except GuestStopped as stop:
                 self.hint = stop.reason
-                status = status if exit_code else stop.status
+                # A chain must not go on without its files.
+                if not exit_code or (segment and asks_for_next(segment, status, exit_code)):
+                    status = stop.status
         if last_line := remark if status is RunStatus.SUCCESS else self.hint:
             streams.remark(last_line)
         # Free the files now, because the traceback of a trap may keep this session alive for a while.
         self.tree.forget()
         self.descriptors.forget()
         output = b"" if status in FAILURES or status is RunStatus.OUTPUT_LIMIT else bytes(streams.output)
-        return RunEnd(status, ended.fuel_used, output, bytes(streams.log), exit_code, files=files)
+        return RunEnd(status, ended.fuel_used, output, bytes(streams.log), exit_code, files=files, removed=removed)
+
+    def _list_missing_inputs(self) -> tuple[str, ...]:
+        self.meter.fuel_left = FUEL_MAX  # The run's fuel is settled, but an unused tree charges for being filled.
+        return list_missing_inputs(self.tree, self.task)

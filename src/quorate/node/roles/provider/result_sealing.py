@@ -14,6 +14,7 @@ import shutil
 import tempfile
 from bisect import bisect_right
 from collections.abc import AsyncIterator, Callable
+from functools import partial
 from itertools import accumulate
 from pathlib import Path
 from typing import NamedTuple
@@ -25,18 +26,20 @@ from quorate.crypto.digests import blob_digest
 from quorate.crypto.sealing import out_key
 from quorate.errors import DiskFull, QuotaReached, WorldError
 from quorate.execute.engine import Execution
+from quorate.execute.kind import Guest
 from quorate.execute.named_votes import divide_execution
 from quorate.execute.sandbox import disk_tree
+from quorate.execute.segment_state import complete_segment
 from quorate.files.private import make_private_folder, world_error
 from quorate.jobs.large_files import allows_large_results
-from quorate.model.job import JobCore
-from quorate.model.job_parts.dataset import CHUNK_BYTES, ChunkList, DataFile, DataSet
+from quorate.model.job import Job, JobCore
+from quorate.model.job_parts.dataset import CHUNK_BYTES, DataFile, DataSet
 from quorate.model.runs.large_files import INLINE_TOTAL_BYTES_MAX, LARGE_RESULTS_FILE, LargeFiles
 from quorate.model.serialization.codec import decode
 from quorate.model.units import Digest
 from quorate.node.roles.provider.data_sets import DataUnavailable
 from quorate.node.transfers.data_set_store import DataStore, KeepTerms
-from quorate.privacy.claims import bucket
+from quorate.privacy.claims import bucket, build_link
 from quorate.privacy.tier import OpenedInput, Sealed
 
 
@@ -130,26 +133,37 @@ class ResultSealer:
         except OSError as error:
             raise self._to_refusal(error) from None
 
+    async def complete_result(self, folder: ResultFolder, execution: Execution, guest: Guest, job: Job) -> Execution:
+        """Return the result on which the members vote, if the job has patterns or is a segment of a chain."""
+        execution = await self.divide_result(folder, execution, guest.workspace.vote_on)
+        if not guest.workspace.segment:
+            return execution
+        complete = partial(complete_segment, execution, guest.run_input, folder.path, is_private=job.private)
+        try:
+            return await asyncio.to_thread(complete)
+        except OSError as error:
+            raise self._to_refusal(error) from None
+
     async def store_large_files(
         self, folder: ResultFolder, opened: OpenedInput, execution: Execution, sealed: Sealed, terms: KeepTerms
-    ) -> Sealed:
+    ) -> tuple[Sealed, DataSet | None]:
         """Store the large files of `execution` durably, if it has any, and return `sealed` with their size bucket in
-        its claim. After a failure, none of them stays in the store."""
+        its claim, and their data set. After a failure, none of them stays in the store."""
         listing = next((file.content for file in execution.files if file.path == LARGE_RESULTS_FILE), None)
         if not folder.path or listing is None:
-            return sealed
+            return sealed, None
         listed = decode(listing, LargeFiles)
         key = derive_result_key(out_key(opened.secret.content_key) if opened.secret else None, listed)
         try:
-            await self._store_chunks(folder, listed, key, terms)
+            data = await self._store_chunks(folder, listed, key, terms)
         except (OSError, WorldError, QuotaReached, DataUnavailable) as error:
             await self._store.sweep()  # This removes the chunks that were stored before the failure.
             raise self._to_refusal(error) from None
         # The requester's node cannot decrypt the result, so this size signals that there are large files to fetch.
         size_bytes = max(listed.size_bytes, INLINE_TOTAL_BYTES_MAX + 1)
-        return sealed._replace(body=replace(sealed.body, out_bucket_bytes=bucket(size_bytes, 1)))
+        return sealed._replace(body=replace(sealed.body, out_bucket_bytes=bucket(size_bytes, 1))), data
 
-    async def _store_chunks(self, folder: ResultFolder, listed: LargeFiles, key: bytes, terms: KeepTerms) -> None:
+    async def _store_chunks(self, folder: ResultFolder, listed: LargeFiles, key: bytes, terms: KeepTerms) -> DataSet:
         plain = _PlainFiles(folder.path, listed, key)
         files = tuple(DataFile(file.path, file.size_bytes) for file in listed.files)
 
@@ -157,11 +171,12 @@ class ResultSealer:
             _require_wanted(folder)
             return await asyncio.to_thread(plain.take_last_chunk, number)
 
-        def list_chunks() -> ChunkList:
+        def describe() -> DataSet:
             digests = tuple(digest for _, digest in sorted(plain.digests.items()))
-            return chunk_list(DataSet(key=key, files=files, chunks=digests))
+            return DataSet(key=key, files=files, chunks=digests)
 
-        await self._store.keep_new(folder.name, listed.size_bytes, terms, take_chunk, list_chunks)
+        await self._store.keep_new(folder.name, listed.size_bytes, terms, take_chunk, lambda: chunk_list(describe()))
+        return describe()
 
     def _to_refusal(self, error: Exception) -> DataUnavailable:
         """Convert an error into a refusal. It is sent to the requester's node, so it must not name a local file."""
@@ -172,6 +187,14 @@ class ResultSealer:
         if isinstance(error, QuotaReached):
             return DataUnavailable(error.message)
         return error if isinstance(error, DataUnavailable) else DataUnavailable("the provider cannot store the result")
+
+
+async def add_link(sealed: Sealed, guest: Guest, execution: Execution, state: DataSet | None) -> Sealed:
+    """Add the link to the vote, if the job is a segment. It covers the chunks of `state`, so it comes after them."""
+    if not guest.workspace.segment:
+        return sealed
+    link = await asyncio.to_thread(build_link, guest.run_input, execution, state)
+    return sealed._replace(body=replace(sealed.body, vote=replace(sealed.body.vote, link=link)))
 
 
 def _require_wanted(folder: ResultFolder) -> None:

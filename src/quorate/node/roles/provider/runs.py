@@ -42,7 +42,7 @@ from quorate.node.roles.provider.blob_cache import BlobCache
 from quorate.node.roles.provider.data_sets import DataUnavailable, MemberData, wanted_set
 from quorate.node.roles.provider.dependencies import ProviderResources
 from quorate.node.roles.provider.enclave import EnclaveHost
-from quorate.node.roles.provider.result_sealing import ResultFolder, ResultSealer
+from quorate.node.roles.provider.result_sealing import ResultFolder, ResultSealer, add_link
 from quorate.node.roles.provider.selling.slot_scheduler import NoSlot, SlotScheduler
 from quorate.node.roles.provider.storage_queue import StorageQueue
 from quorate.node.roles.provider.wheels import MemberWheels, WheelsUnavailable
@@ -218,10 +218,11 @@ class Runs:
         if execution.status == "cancelled":
             return Ended(None)
         execution = meter.measured(execution) if meter and execution.status in FAILURES else execution
-        execution = await self.sealer.divide_result(folder, execution, guest.workspace.vote_on)
+        execution = await self.sealer.complete_result(folder, execution, guest, job)
         sealed = tier.seal(job, place, opened, execution, self._node.ports.entropy.draw)
         self._storage.finish_reading(key)
-        sealed = await self.sealer.store_large_files(folder, opened, execution, sealed, self._keep_terms(state))
+        sealed, large = await self.sealer.store_large_files(folder, opened, execution, sealed, self._keep_terms(state))
+        sealed = await add_link(sealed, guest, execution, large)
         if step_s:
             await asyncio.sleep((began_s - loop.time()) % step_s or step_s)
         return self._hand_over(sealed, meter, after)

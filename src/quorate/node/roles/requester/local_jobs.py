@@ -27,7 +27,7 @@ from quorate.node.loop.error_log import ends_node
 from quorate.node.node import Node
 from quorate.node.roles.provider.data_sets import DataUnavailable, MemberData, wanted_set
 from quorate.node.roles.provider.dependencies import ProviderResources
-from quorate.node.roles.provider.result_sealing import ResultSealer
+from quorate.node.roles.provider.result_sealing import ResultSealer, add_link
 from quorate.node.roles.provider.role import Provider
 from quorate.node.roles.provider.runs import named
 from quorate.node.roles.provider.selling.slot_scheduler import NoSlot
@@ -169,10 +169,11 @@ class OwnWorkers:
             else:
                 execution = await self._arrays.run(task, job.core.run_ms_most)
             self._usual_ms = (3 * self._usual_ms + execution.wall_ms) // 4
-            execution = await sealer.divide_result(folder, execution, guest.workspace.vote_on)
+            execution = await sealer.complete_result(folder, execution, guest, job)
             sealed = tier.seal(job, place, opened, execution, self._node.ports.entropy.draw)
             terms = KeepTerms(compute_keep_until_ms(self._node), is_confirmed=True)  # no other party has sealed them
-            return await sealer.store_large_files(folder, opened, execution, sealed, terms)
+            sealed, large = await sealer.store_large_files(folder, opened, execution, sealed, terms)
+            return await add_link(sealed, guest, execution, large)
 
     async def _build_guest(self, state: JobState, opened: OpenedInput) -> Guest:
         core = state.value.core
