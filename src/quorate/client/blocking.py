@@ -147,6 +147,7 @@ class Quorate(BlockingNamespaces[Client]):
     blame = blocking(Client.blame)
 
     add_data = blocking(Client.add_data)
+    hold_inputs = blocking(Client.hold_inputs)
     add_result_data = blocking(Client.add_result_data)
     remove_large_files = blocking(Client.remove_large_files)
     data = blocking(Client.data)

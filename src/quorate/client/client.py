@@ -114,6 +114,7 @@ from quorate.model.responses.views import (
 )
 from quorate.model.runs.output import ArrayOutcome, Output
 from quorate.model.runs.tensors import TENSORS
+from quorate.model.runs.workspace import RunInput
 from quorate.model.serialization.codec import decode
 from quorate.model.submission import Await
 from quorate.model.transaction import ContractHead, DepositStake, TakeStake, TransferCredits
@@ -1023,6 +1024,16 @@ class Client(ProductNamespaces):
             progress: Called with the step (reading, sealing or sending), the bytes done and the total bytes.
         """
         return await self._data.add(path, name, fresh, progress)
+
+    async def hold_inputs(self, draft: Draft, prefix: str) -> Draft:
+        """Upload a job's large inputs, and name each of its data sets with `prefix` and a number, so that none expires.
+
+        Returns the draft without local files. For internal use.
+        """
+        (draft,) = await self._submitter.upload_local_files([draft])
+        for number, data in enumerate(decode(draft.input, RunInput).workspace.data):
+            await self._data.hold(data, f"{prefix}{number}", draft.name)
+        return draft
 
     async def add_result_data(self, job: str, name: str) -> DataSet:
         """Turn the large files of a finished job's result into a data set, without another upload.

@@ -16,9 +16,9 @@ from quorate.model.text_encodings import as_utf8
 
 RESULTS_FOLDER = ".quorate-results"
 """The directory that temporarily holds the large results of local runs."""
-UNCHECKED_FOLDERS = re.compile(r"unchecked-(elements|here-\d+|job-[0-9a-f]{8})")
-"""The directories of what `--vote-on` has left unchecked. One provider wrote their files, so they become the input of
-a later job only if the user names them."""
+UNCHECKED_FOLDERS = re.compile(r"unchecked-(elements|here-\d+|job-[0-9a-f]{8})|unfinished-[0-9a-f]{8}")
+"""The directories of what `--vote-on` has left unchecked, and of the states of unfinished chains. Their files are no
+final results, so they become the input of a later job only if the user names them."""
 NEVER_MISSED = frozenset({".git", ".hg", ".svn", "__pycache__", RESULTS_FOLDER})  # left out without a warning
 CACHES = frozenset(
     {".ipynb_checkpoints", ".mypy_cache", ".pytest_cache", ".ruff_cache", ".hypothesis", ".terraform", ".direnv"}

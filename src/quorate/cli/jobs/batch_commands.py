@@ -37,7 +37,7 @@ OVER_LISTED_MAX = 5
 """Beside the batches that are under way, `list` shows this many that are over."""
 
 
-def _read_progress(batch: Batch) -> BatchProgress:
+def read_progress(batch: Batch) -> BatchProgress:
     if batch_process.resume(batch):
         render.note_field("resumed", f"batch {batch.id}, whose background process had ended")
     return batch.read_progress()
@@ -49,6 +49,12 @@ def describe_progress(progress: BatchProgress) -> str:
     if progress.is_over:
         counts = {"failed": progress.failed, "not done": progress.running + progress.waiting}
     line = ", ".join([f"{progress.done:,} done", *(f"{count:,} {name}" for name, count in counts.items() if count)])
+    if progress.chain and progress.chain.segment:
+        line = progress.chain.describe() + ("" if progress.is_over else " so far")
+        if progress.state == "ended":
+            return f"{line}; {'failed' if progress.failed else 'finished'}"
+    elif progress.chain:
+        line += f"; {progress.chain.describe()}"
     if progress.state in ("stopped", "cancelled"):
         return f"{line}; {progress.state}"
     if progress.waits_for:
@@ -59,8 +65,10 @@ def describe_progress(progress: BatchProgress) -> str:
     return f"{line}; ends at about {datetime.fromtimestamp(progress.ends_ms / 1000).astimezone():{form}}"
 
 
-def _find_error(batch: Batch, progress: BatchProgress) -> errors.QuorateError | None:
+def find_error(batch: Batch, progress: BatchProgress) -> errors.QuorateError | None:
     """Return the reason why a batch that is over lacks results, or None if it has all."""
+    if progress.chain and progress.chain.segment and progress.state == "cancelled":
+        return errors.JobCancelled("the chain was cancelled", field="job", fix="the same command continues it")
     if progress.state == "cancelled":
         fix = f"{'call spawn_map' if progress.function else 'submit it'} again to run what is missing"
         return errors.JobCancelled("the batch was cancelled", field="job", fix=fix)
@@ -68,7 +76,7 @@ def _find_error(batch: Batch, progress: BatchProgress) -> errors.QuorateError | 
         return progress.error.rebuild()
     failed = batch.list_runs(("failed",))
     error = failed[0].read_error() if failed else None
-    if error:
+    if error and not (progress.chain and progress.chain.segment):
         error.message = f"for {failed[0].file}, {error.message}"
         if len(failed) > 1:
             error.message = f"{some([run.file for run in failed])} have failed; {error.message}"
@@ -76,9 +84,16 @@ def _find_error(batch: Batch, progress: BatchProgress) -> errors.QuorateError | 
     return error
 
 
+def describe_recovery(progress: BatchProgress) -> str:
+    assert progress.chain is not None
+    return f"quorate result {progress.batch} saves the state after segment {progress.chain.done:,}"
+
+
 def _finish(batch: Batch, progress: BatchProgress, *, is_json: bool) -> int:
     """Return the exit code for a batch that is over, or raise its error."""
-    error = _find_error(batch, progress)
+    error = find_error(batch, progress)
+    if error and progress.chain and progress.chain.segment > 1:
+        error.extend_fix(describe_recovery(progress))
     if error and not is_json:
         raise error
     return exit_code(error) if error else 0
@@ -87,18 +102,22 @@ def _finish(batch: Batch, progress: BatchProgress, *, is_json: bool) -> int:
 def show_status(batch: Batch, *, watch: bool, is_json: bool) -> int:
     """Print the batch's state. With `watch`, follow it to its end, and report that in the exit code."""
     if watch:
-        return _finish(batch, _watch(batch, is_json=is_json), is_json=is_json)
-    progress = _read_progress(batch)
+        return _finish(batch, watch_batch(batch, is_json=is_json), is_json=is_json)
+    progress = read_progress(batch)
     if is_json:
         render.say_json(progress)
         return 0
-    render.say(f"batch: {batch.id}")
+    is_single = batch.read_order().is_single_chain
+    render.say(f"{'chain' if is_single else 'batch'}: {batch.id}")
     render.say(f"name: {render.printable(progress.name)}")
-    render.say(f"runs: {describe_progress(progress)}")
-    if progress.error:
-        render.say(f"error: {render.printable(str(progress.error.rebuild()))}")
+    render.say(f"{'state' if is_single else 'runs'}: {describe_progress(progress)}")
+    if is_single and (job := batch.list_runs()[0].job):
+        render.say(f"job: {job}")
+    if (progress.error or (is_single and progress.failed)) and (error := find_error(batch, progress)):
+        render.say(f"error: {render.printable(str(error))}")
     render.say(f"paid: {_describe_payments(progress)}")
-    render.say(f"results: {render.printable(progress.directory)}")
+    if not is_single:
+        render.say(f"results: {render.printable(progress.directory)}")
     if progress.function:
         render.say(f"values: {_describe_reading(progress)}")
     return 0
@@ -118,21 +137,24 @@ def _describe_reading(progress: BatchProgress) -> str:
     return f'{progress.function}.from_id("{progress.batch}").results()'
 
 
-def _watch(batch: Batch, *, is_json: bool) -> BatchProgress:
+def watch_batch(batch: Batch, *, is_json: bool = False, as_notes: bool = False) -> BatchProgress:
+    """Print the batch's progress until it is over. `as_notes` leaves standard output to the program."""
+    stream = sys.stderr if as_notes else sys.stdout
+    say = render.note if as_notes else render.say
     foreground.on_interruption(f"interrupted; the batch goes on, and quorate cancel {batch.id} stops it")
-    is_moving = not is_json and render.wants_motion(sys.stdout)
+    is_moving = not is_json and render.wants_motion(stream)
     shown = ""
     shown_s = -float("inf")
     while True:
-        progress = _read_progress(batch)
+        progress = read_progress(batch)
         line = describe_progress(progress)
         if is_moving:
-            print(f"\r\x1b[?7l{line}\x1b[K\x1b[?7h", end="\n" if progress.is_over else "", flush=True)
+            print(f"\r\x1b[?7l{line}\x1b[K\x1b[?7h", end="\n" if progress.is_over else "", file=stream, flush=True)
         elif progress.is_over or (line != shown and time.monotonic() >= shown_s + LOG_LINE_S):
             if is_json:
                 render.say_json_line(progress)
             else:
-                render.say(line)
+                say(line)
             shown = line
             shown_s = time.monotonic()
         if progress.is_over:
@@ -142,7 +164,7 @@ def _watch(batch: Batch, *, is_json: bool) -> BatchProgress:
 
 def show_result(batch: Batch, *, is_json: bool) -> int:
     """Say where the feeder has saved the results, and report failed runs as `run --each` does."""
-    progress = _read_progress(batch)
+    progress = read_progress(batch)
     if not progress.is_over:
         message = f"the batch has not ended: {describe_progress(progress)}"
         fix = f"wait for it with quorate status {batch.id} --watch; finished runs are already in {progress.directory}"
@@ -180,7 +202,7 @@ def list_runs(name: str, states: str, limit: int, cursor: str, *, is_json: bool)
     if limit < 1 or not re.fullmatch("[0-9]{0,9}", cursor):
         fix = "pass a --limit of at least 1, and a --cursor that this command has printed"
         raise errors.InvalidField("that is no page of the batch's runs", field="cursor" if cursor else "limit", fix=fix)
-    _read_progress(batch)
+    read_progress(batch)
     runs = batch.list_runs(wanted, min(limit, sys.maxsize - 1) + 1, int(cursor or 0))
     following = str(runs.pop().place) if len(runs) > limit else ""
     payments = batch.read_payments()
@@ -211,7 +233,7 @@ def list_recent() -> list[BatchProgress]:
         over += is_over
         if over <= OVER_LISTED_MAX or not is_over:
             try:
-                found.append(_read_progress(batch))
+                found.append(read_progress(batch))
             except errors.WorldError as error:
                 _note_damage(error)
     return found

@@ -13,7 +13,7 @@ import signal
 import sys
 import time
 import traceback
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -31,17 +31,23 @@ PASSING_ERRORS = (errors.WorldError, errors.UnknownJob, errors.TooFast)
 """A node that was restored from a backup no longer knows some jobs, and their runs are submitted again."""
 
 
-def _redraft(batch: Batch, order: BatchOrder) -> FileDrafts:
-    """Return the drafts that were submitted, which refuse any run that has changed since. Raises a UserError."""
-    from quorate.cli.jobs.each_run import draft_each
-    from quorate.cli.options.job_options import JobOptions
-    from quorate.client.each.file_drafts import SUBMIT_AGAIN, describe_files
+def _enter_directory(order: BatchOrder) -> None:
+    from quorate.client.each.file_drafts import SUBMIT_AGAIN
 
-    runs = batch.list_runs()
     try:
         os.chdir(order.directory)
     except OSError as error:
         raise errors.UnreadableFile(f"{error.filename}: {error.strerror}", field="each", fix=SUBMIT_AGAIN) from None
+
+
+def _redraft(batch: Batch, order: BatchOrder) -> FileDrafts:
+    """Return the drafts that were submitted, which refuse any run that has changed since. Raises a UserError."""
+    from quorate.cli.jobs.each_run import draft_each
+    from quorate.cli.options.job_options import JobOptions
+    from quorate.client.each.file_drafts import describe_files
+
+    runs = batch.list_runs()
+    _enter_directory(order)
     files = describe_files([run.file for run in runs])
     options = msgspec.convert(order.options, JobOptions, dec_hook=lambda _, value: Path(value))
     if order.image:  # the user has agreed to send this digest, whatever its tag names now
@@ -50,6 +56,21 @@ def _redraft(batch: Batch, order: BatchOrder) -> FileDrafts:
     drafts = draft_each(files, order.words, options, Path(order.results), here=False, has_consent=True)
     drafts.expect([run.digest for run in runs], order.settings)
     return drafts
+
+
+def _feed_chains(batch: Batch, order: BatchOrder) -> None:
+    from quorate.client.blocking import connect
+    from quorate.client.chains.chain_runs import ChainDrafts, ChainRuns
+    from quorate.client.each.file_results import open_results
+    from quorate.client.each.file_runs import RunEndings
+
+    if order.pattern:
+        _enter_directory(order)
+    drafts = ChainDrafts(batch, cache(partial(_redraft, batch, order)))
+    out = Path(order.out) if order.out else None
+    saving = open_results(drafts, out) if order.pattern else contextlib.nullcontext(RunEndings())
+    with connect() as compute, saving as results:
+        ChainRuns(drafts, results, batch).feed(compute, partial(batch_process.is_wanted, batch))
 
 
 def _feed(batch: Batch) -> None:
@@ -66,10 +87,13 @@ def _feed(batch: Batch) -> None:
                 with connect() as compute:
                     CallRuns(batch).feed(compute, partial(batch_process.is_wanted, batch))
                 return
-            drafts = drafts or _redraft(batch, order)
             # `result` prints this directory even if no run writes anything. Saving a result reports any error.
             with contextlib.suppress(OSError):
                 Path(order.results).mkdir(parents=True, exist_ok=True)
+            if order.checkpoint_exit_code:
+                _feed_chains(batch, order)
+                return
+            drafts = drafts or _redraft(batch, order)
             with connect() as compute, open_results(drafts, Path(order.out) if order.out else None) as results:
                 BatchRuns(drafts, results, batch).feed(compute, partial(batch_process.is_wanted, batch))
             return

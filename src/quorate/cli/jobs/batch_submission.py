@@ -6,6 +6,7 @@ import dataclasses
 import os
 from collections.abc import Sequence
 from pathlib import Path
+from typing import NamedTuple
 
 import msgspec
 
@@ -26,12 +27,14 @@ from quorate.client.batches.records import (
     Batch,
     BatchOrder,
     BatchRun,
+    find_batch,
     list_batches,
     open_batch,
 )
 from quorate.client.batches.starting import claim_batch, start_batch
 from quorate.client.batches.terms import (
     COLLUDERS_PER_MILLE,
+    ChainOdds,
     compute_batch_most_micro,
     compute_most_micro,
     compute_worst_ppb,
@@ -39,6 +42,9 @@ from quorate.client.batches.terms import (
     read_vote_terms,
 )
 from quorate.client.blocking import connect
+from quorate.client.chains.chain_runs import store_terms, with_proof
+from quorate.client.chains.steps import COUNT_STEPS, start_chain
+from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, Fitted
 from quorate.client.each.file_drafts import FileDrafts, find_files
 from quorate.client.each.file_results import open_results
@@ -51,19 +57,41 @@ from quorate.model.units import MicroCredits
 LOW_BALANCE = "your balance is below the highest price of one run, so one job runs at a time, with less fuel"
 
 
-def submit_batch(words: Sequence[str], options: JobOptions, wanted: BatchOptions, output: OutputOptions) -> int:
+class Submitted(NamedTuple):
+    """A batch that a command has started or found, and the `label` and the `line` that tell the user so."""
+
+    batch: Batch
+    label: str
+    line: str
+
+    def report(self, output: OutputOptions) -> int:
+        batch = self.batch
+        if output.json:
+            render.say_json(msgspec.structs.asdict(batch.read_progress()) | image_as_data(batch.read_order().image))
+            return 0
+        render.note_field(self.label, self.line)
+        render.note_field("next", f"quorate status {batch.id} --watch")
+        render.say(batch.id)
+        return 0
+
+
+def submit_batch(words: Sequence[str], options: JobOptions, wanted: BatchOptions, output: OutputOptions) -> Submitted:
     """Start the batch, or continue the one that the same command has started before."""
     assert wanted.each is not None
     out = destination(wanted.out).folder
     results = (out or Path()) / ELEMENTS_FOLDER
     with run_summary.holding_notes():
         drafts = draft_each(find_files(wanted.each, results), words, options, results, here=False)
-        fitted = _fit_largest(drafts, COLLUDERS_PER_MILLE)
-    name = digest("draft", drafts.identity, os.fsencode(os.path.realpath(results)), os.fsencode(wanted.each))
-    batch = open_batch(name.hex()[:ID_CHARACTERS])
-    with claim_batch(batch, name.hex()) as lock:
+        name = digest("draft", drafts.identity, os.fsencode(os.path.realpath(results)), os.fsencode(wanted.each)).hex()
+        earlier = None if wanted.force else find_batch(name[:ID_CHARACTERS])
+        asked = draft_first_job(_draft_largest(drafts), options, earlier)
+        fitted = fit_first_job(asked, COLLUDERS_PER_MILLE)
+    batch = open_batch(name[:ID_CHARACTERS])
+    with claim_batch(batch, name) as lock:
         if lock is None:
-            return _report_running(batch, drafts, options, wanted, output)
+            has_same_files = [run.digest for run in batch.list_runs()] == drafts.names
+            is_same = has_same_files and drafts.settings == batch.read_order().settings
+            return describe_running(batch, options, is_same=is_same and not wanted.force)
         _require_own_directory(batch, results)
         is_same = not batch.exists() or batch.read_order().settings == drafts.settings
         if not (is_same or wanted.force):
@@ -73,33 +101,55 @@ def submit_batch(words: Sequence[str], options: JobOptions, wanted: BatchOptions
         runs = [BatchRun(place, file.name, drafts.names[place]) for place, file in enumerate(drafts.files)]
         with open_results(drafts, out) as saved:
             missing = saved.list_missing(is_forced=wanted.force)
-        if is_same:
-            runs = _plan_runs(batch, runs, set(missing), is_forced=wanted.force)
-        order = BatchOrder(
+        if is_same and not (asked.segment and wanted.force):
+            runs = plan_runs(batch, runs, set(missing), is_forced=wanted.force)
+        order = msgspec.structs.replace(
+            describe_order(name, words, options, fitted),
             name=drafts.template.name,
-            directory=os.getcwd(),
-            words=tuple(words),
-            options=list_typed(options),
             pattern=wanted.each,
             out=str(out) if out else None,
             results=os.path.abspath(results),
-            **read_vote_terms(fitted),
-            has_budget=options.budget is not None,
-            most_micro=options.budget or 0,
-            run_most_micro=compute_most_micro(fitted.quote),
-            digest=name.hex(),
             settings=drafts.settings,
             image=drafts.image,
         )
         if not output.json:
-            _announce(fitted)
+            announce(fitted)
+        if asked.segment:
+            with connect() as compute:
+                store_terms(compute, batch, asked, fitted.draft, () if wanted.force else runs)
         feeder = start_batch(batch, lock, order, runs, [name for name in options.env if "=" not in name])
         foreground.on_interruption(f"interrupted; batch {batch.id} goes on, and quorate cancel {batch.id} stops it")
     batch_process.await_start(batch, feeder)
     count = render.plural(len(missing), "run") + (f" of {len(runs):,}" if len(missing) < len(runs) else "")
-    most = in_credits(batch.read_order().most_micro, rough=True)
-    line = f"batch {batch.id}: {count}, at most {most}; you can close this terminal"
-    return _report(batch, "started", line, output)
+    return describe_started(batch, f"batch {batch.id}: {count}")
+
+
+def describe_order(name: str, words: Sequence[str], options: JobOptions, fitted: Fitted) -> BatchOrder:
+    """Return the order, still without files, of the batch whose digest is `name` and whose first job is `fitted`."""
+    return BatchOrder(
+        name=fitted.draft.name,
+        directory=os.getcwd(),
+        words=tuple(words),
+        options=msgspec.to_builtins(list_typed(options), enc_hook=str),
+        pattern="",
+        out=None,
+        results="",
+        **read_vote_terms(fitted),
+        has_budget=options.budget is not None,
+        most_micro=options.budget or 0,
+        run_most_micro=compute_most_micro(fitted.quote),
+        digest=name,
+        image=fitted.draft.origin.image if fitted.draft.origin else None,
+        checkpoint_exit_code=options.checkpoint_exit_code or 0,
+    )
+
+
+def describe_started(batch: Batch, what: str) -> Submitted:
+    order = batch.read_order()
+    most = in_credits(order.most_micro, rough=True)
+    if order.checkpoint_exit_code:
+        most += " for all segments" + ("" if order.has_budget else " (--budget sets another limit)")
+    return Submitted(batch, "started", f"{what}, at most {most}; you can close this terminal")
 
 
 def _require_own_directory(batch: Batch, results: Path) -> None:
@@ -111,32 +161,48 @@ def _require_own_directory(batch: Batch, results: Path) -> None:
             raise errors.WorldError(f"batch {other.id} is writing its results to {results}/", field="out", fix=fix)
 
 
-def _announce(fitted: Fitted) -> None:
+def announce(fitted: Fitted) -> None:
     """Print who can read the files, what one run can cost, and the odds of a wrong result."""
     usual = dataclasses.replace(fitted.draft, hold="usual", budget_micro=MicroCredits(BUDGET_DEFAULT_MICRO))
     run_summary.announce(usual, fitted.quote)
     if not run_summary.limit_matters(usual):
         most = in_credits(compute_most_micro(fitted.quote), rough=True)
-        render.note_field("price", f"a run pays for the work that it does, and at most {most} at its limits")
+        job = "segment" if usual.segment else "run"
+        render.note_field("price", f"a {job} pays for the work that it does, and at most {most} at its limits")
     if fitted.draft.hold == "shrunk":
         render.note_field("note", LOW_BALANCE)
     if fitted.quote.risk and (line := describe_odds(fitted.quote.risk)):
-        render.note_field("odds", line)
+        render.note_field("odds", f"for each segment: {line}" if usual.segment else line)
+    if usual.segment and usual.proof.replicas > 1:
+        render.note_field("note", COUNT_STEPS)
 
 
-def _fit_largest(drafts: FileDrafts, colluders_per_mille: int) -> Fitted:
-    """Return the job of the largest file, fitted to the network. Raise a UserError if it cannot run now."""
-    place = max(range(len(drafts.files)), key=lambda place: drafts.files[place].local.size_bytes)
+def _draft_largest(drafts: FileDrafts) -> Draft:
+    return drafts.draft([max(range(len(drafts.files)), key=drafts.measure)])
+
+
+def draft_first_job(draft: Draft, options: JobOptions, earlier: Batch | None) -> Draft:
+    """Return the job by which a batch is quoted. Chains that continue an `earlier` batch keep the vote that it had."""
+    if options.checkpoint_exit_code is None:
+        return draft
+    first = start_chain(draft, options.checkpoint_exit_code)
+    if earlier and (chain := earlier.read_progress().chain) and chain.done:
+        return with_proof(first, earlier.read_order().proof)
+    return first
+
+
+def fit_first_job(first: Draft, colluders_per_mille: int) -> Fitted:
+    """Return the job fitted to the network. Raise a UserError if it cannot run now."""
     with connect() as compute:
         compute.providers()  # the feeder needs this right, which a token may lack
-        draft = compute.fit(drafts.draft([place])).draft
+        draft = compute.fit(first).draft
         quote = compute.quote(draft, colluders_per_mille)
     if quote.error:
         raise error_named(quote.error, quote.detail)
     return Fitted(draft, quote)
 
 
-def _plan_runs(batch: Batch, wanted: Sequence[BatchRun], missing: set[int], *, is_forced: bool) -> list[BatchRun]:
+def plan_runs(batch: Batch, wanted: Sequence[BatchRun], missing: set[int], *, is_forced: bool) -> list[BatchRun]:
     """Return the runs of the batch. Those that it had before keep their jobs, whose results need not be paid again.
 
     Failed runs are repeated if the batch was over, and not if this command only replaces a feeder that was killed.
@@ -158,29 +224,16 @@ def _plan_runs(batch: Batch, wanted: Sequence[BatchRun], missing: set[int], *, i
     return runs
 
 
-def _report_running(
-    batch: Batch, drafts: FileDrafts, options: JobOptions, wanted: BatchOptions, output: OutputOptions
-) -> int:
-    """Report a batch that another command has started. Raise WorldError if this command asks for something else."""
-    typed = msgspec.json.decode(msgspec.json.encode(list_typed(options)))
-    has_same_files = [run.digest for run in batch.list_runs()] == drafts.names
+def describe_running(batch: Batch, options: JobOptions, *, is_same: bool) -> Submitted:
+    """Describe a batch that another command has started. Raise WorldError if this command asks for something else."""
+    typed = msgspec.json.decode(msgspec.json.encode(list_typed(options), enc_hook=str))
     order = batch.read_order()
-    has_same_options = typed == order.options and drafts.settings == order.settings
-    if wanted.force or not (has_same_options and has_same_files):
-        message = f"batch {batch.id} is already running this program, with other files or options"
+    what = f"{'chain' if order.is_single_chain else 'batch'} {batch.id}"
+    if not is_same or typed != order.options:
+        message = f"{what} is already running this program, with other files or options"
         fix = f"wait until it ends, or run quorate cancel {batch.id}; then submit it again"
-        raise errors.WorldError(message, field="each", fix=fix)
-    return _report(batch, "running", f"batch {batch.id} was started before; nothing was added", output)
-
-
-def _report(batch: Batch, label: str, line: str, output: OutputOptions) -> int:
-    if output.json:
-        render.say_json(msgspec.structs.asdict(batch.read_progress()) | image_as_data(batch.read_order().image))
-        return 0
-    render.note_field(label, line)
-    render.note_field("next", f"quorate status {batch.id} --watch")
-    render.say(batch.id)
-    return 0
+        raise errors.WorldError(message, field="job" if order.is_single_chain else "each", fix=fix)
+    return Submitted(batch, "running", f"{what} was started before; nothing was added")
 
 
 def quote_batch(words: Sequence[str], options: JobOptions, pattern: str, share: int, output: OutputOptions) -> int:
@@ -188,13 +241,15 @@ def quote_batch(words: Sequence[str], options: JobOptions, pattern: str, share: 
     results = Path(ELEMENTS_FOLDER)
     with run_summary.holding_notes():
         drafts = draft_each(find_files(pattern, results), words, options, results, here=False)
-        quote = _fit_largest(drafts, share).quote
+        quote = fit_first_job(draft_first_job(_draft_largest(drafts), options, None), share).quote
     count = len(drafts.files)
-    most_micro = options.budget or compute_batch_most_micro(count, compute_most_micro(quote))
+    are_chains = options.checkpoint_exit_code is not None
+    most_micro = options.budget or compute_batch_most_micro(count, compute_most_micro(quote), are_chains=are_chains)
     if output.json:
         worst_ppb = compute_worst_ppb(quote.risk) if quote.risk else None
         totals = {"runs": count, "most_micro": most_micro, "worst_wrong_ppb": worst_ppb}
-        render.say_json(msgspec.structs.asdict(quote) | {"batch": totals} | image_as_data(drafts.image))
+        chain = {"chain": ChainOdds.of(quote)._asdict()} if are_chains else {}
+        render.say_json(msgspec.structs.asdict(quote) | {"batch": totals} | chain | image_as_data(drafts.image))
         return 0
     render.say_field("batch", f"{render.plural(count, 'run')}, at most {in_credits(most_micro, rough=True)} together")
     render.say_field("each", run_summary.price_line(quote))
@@ -202,4 +257,6 @@ def quote_batch(words: Sequence[str], options: JobOptions, pattern: str, share: 
     if risk := quote.risk:
         too_few = f"{risk.colluders} of the {risk.operators} operators cannot get a wrong result accepted"
         render.say_field("odds", describe_odds(risk) or too_few)
+    if are_chains:
+        render.say_field("chain", ChainOdds.of(quote).describe())
     return 0

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from quorate import errors
 from quorate.cli.hosts.tickets import PREFIX, find_ticket
-from quorate.cli.jobs.job_ids import JobFilter, job_named, newest_jobs, with_sender
+from quorate.cli.jobs.job_ids import JobFilter, batch_named, job_named, newest_jobs, with_sender
 from quorate.cli.terminal import render
 from quorate.cli.terminal.foreground import with_client
 from quorate.client.batches.batch_process import cancel_batch
@@ -30,7 +30,7 @@ def cancel_one(job: str | None, privacy: str | None, *, is_json: bool) -> int:
         from quorate.cli.hosts import following
 
         return following.cancel(ticket, is_json=is_json)
-    if not privacy and (batch := find_batch(job)):
+    if not privacy and (batch := batch_named(job)):
         progress = cancel_batch(batch)
         if is_json:
             render.say_json(progress)
@@ -114,6 +114,9 @@ async def _cancel_all(client: Client, jobs: Sequence[str]) -> list[JobView]:
 def _print_batch(progress: BatchProgress) -> None:
     what = "cancelled batch {}" if progress.state == "cancelled" else "batch {} had already ended"
     counts = f"{progress.done:,} of {render.plural(progress.runs, 'run')} are done"
+    if progress.chain and progress.chain.segment:
+        what = what.replace("batch", "chain")
+        counts = progress.chain.describe()
     render.say(f"{what.format(progress.batch)}: {counts}, and it cost {in_credits(progress.paid_micro)}")
 
 

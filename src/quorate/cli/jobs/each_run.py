@@ -17,8 +17,11 @@ from quorate.cli.jobs.result_output import Destination, destination, ended, save
 from quorate.cli.options.bundle_options import RunResultOptions
 from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.options.job_options import JobOptions
+from quorate.cli.options.option_checks import list_typed
 from quorate.cli.terminal import foreground, render
 from quorate.client.blocking import connect
+from quorate.client.chains.local_chains import LocalChainRuns
+from quorate.client.chains.steps import identify_chain
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, Fitted
 from quorate.client.drafting.input_sources import is_contract
 from quorate.client.drafting.request_to_job import builder_of, is_function, is_model
@@ -49,7 +52,9 @@ def run_each(
     with open_results(drafts, where.folder) as results:
         show = partial(_show_log, output)
         missing = results.list_missing(is_forced=result_options.force)
-        runs = FileRuns(drafts, results, missing, show, is_forced=result_options.force)
+        exit_code = options.checkpoint_exit_code
+        make_runs = partial(LocalChainRuns, exit_code=exit_code) if exit_code else FileRuns
+        runs = make_runs(drafts, results, missing, show, is_forced=result_options.force)
         again = "the same command" + (" without --force" if result_options.force else "")
         if here:
             foreground.on_interruption(f"interrupted; {again} continues")
@@ -100,7 +105,10 @@ def draft_each(
     if not here:
         refuse_withheld([*inputs, *map(name_of, template.origin.sent if template.origin else ())], "each")
 
-    return FileDrafts(files, request, builder, template, partial(draft_request, options, budget_micro=options.budget))
+    drafts = FileDrafts(files, request, builder, template, partial(draft_request, options, budget_micro=options.budget))
+    if options.checkpoint_exit_code is not None:
+        drafts.identity = identify_chain(template, words, list_typed(options))
+    return drafts
 
 
 def _show_log(output: OutputOptions, text: str) -> None:

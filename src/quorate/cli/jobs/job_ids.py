@@ -61,12 +61,27 @@ class JobFilter:
 
 
 def batch_named(job: str | None) -> Batch | None:
-    """Return the user's batch with this id, or None if the id names a job."""
-    if not job:
-        return None
-    from quorate.client.batches.records import find_batch  # slow import
+    """Return the user's batch with this id, or None if the id names a job. No id names the newest job's chain."""
+    from quorate.client.batches.records import find_batch, list_batches  # slow import
 
-    return find_batch(job)
+    if job is not None:
+        return find_batch(job)
+    chains = [batch for batch in list_batches() if batch.read_order().checkpoint_exit_code]
+    if not chains:
+        return None
+    latest = max(chains, key=lambda batch: batch.read_activity().submitted_ms)
+
+    async def find(client: Client) -> Batch | None:
+        try:
+            view = await job_named(client, None)
+        except UnknownJob:
+            return latest
+        if view.submitted_ms < latest.read_activity().submitted_ms:  # its first job is not submitted yet
+            return latest
+        origin = client.origin_of(view.job)
+        return find_batch(origin.chain) if origin else None
+
+    return foreground.with_client(find)
 
 
 async def newest_jobs(client: Client, limit: int, privacy: str | None, cursor: str = "", **wanted: Any) -> JobList:
@@ -132,7 +147,7 @@ async def job_named(client: Client, job: str | None, privacy: str | None = None)
     try:
         view = await client.status(await _find_own_newest(client, privacy) if job is None else job)
     except UnknownJob:
-        if batch_named(job):
+        if job and batch_named(job):
             fix = f"pass one of its jobs, which quorate list {job} shows"
             raise UnknownJob(f"{job} is a batch, and this command takes a job", field="job", fix=fix) from None
         raise

@@ -49,14 +49,17 @@ def choose_run_mode(
     typed = list_typed(options, results, key=key)
     if key:  # its conflict with --fetch holds in every mode, so it should not wait for the network
         require_compatible(typed)
-    is_each = bool(results.each) and _is_job_for_each(words, options)
+    is_chain = options.checkpoint_exit_code is not None
+    is_each = bool(results.each) and ((is_chain and here) or _is_job_for_each(words, options))
     if not is_each and (mode := _find_project_mode(words, options, results)):
         if here and results.on and mode is not Mode.AWAY:
             render.note_field("ignored", "--here: no effect with --on, which names the machine")
         # The other project runs need no providers anyway, so --here changes nothing for them.
         return _check(mode | Mode.HERE if here and mode is Mode.AWAY else mode, typed)
     if not is_each:
-        require_accepted(Mode.JOB, list_typed(results))
+        if is_chain:  # unlike a single job, a chain has a state that --force discards
+            typed.pop("force", None)
+        require_accepted(Mode.JOB, {name: value for name, value in list_typed(results).items() if name in typed})
     place = Mode.HERE if here or _is_on_own_server(typed) else Mode.NONE
     tier = tier_asked(options)
     if is_each:

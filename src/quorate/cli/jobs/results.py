@@ -105,9 +105,18 @@ def result(
             )
             raise errors.ContradictoryOptions(message, field="job", fix="omit that option")
         return following.save_result(ticket, result_options.out, is_json=output.json)
-    if batch := batch_named(job):
+    if (job or not (sealed or privacy)) and (batch := batch_named(job)):
         from quorate.cli.jobs import batch_commands
 
+        if batch.read_order().checkpoint_exit_code:
+            from quorate.cli.jobs.chain_results import show_result
+
+            if sealed or decrypt or privacy or result_options.skip_missing:
+                message = "the result of a chain takes no other options than --out, --exit-code and --json"
+                raise errors.ContradictoryOptions(message, field="job", fix="omit that option")
+            return show_result(
+                batch, destination(result_options.out)._replace(exit_code=result_options.exit_code), output
+            )
         if sealed or decrypt or privacy or result_options != LATER_AS_USUAL:
             message = (
                 "a batch saves its results where quorate submit was told to, and takes no other option than --json"
@@ -171,6 +180,9 @@ def receipt(
     For a job with --proof stark, the proof is written beside it: receipt.proof for receipt.json. Pass on both files.
     For a native job, the package list is written beside it as receipt.packages.
 
+    A chain of --checkpoint-exit-code has one receipt for all its segments. With --each, --out is a directory (default:
+    receipts), which gets one for each file.
+
     Parameters
     ----------
     out
@@ -191,6 +203,10 @@ def receipt(
         from quorate.cli.jobs.bundle_making import export_job
 
         return export_job(job, bundle, privacy, output)
+    if not (evm or privacy) and (batch := batch_named(job)) and batch.read_order().checkpoint_exit_code:
+        from quorate.cli.jobs.chain_results import write_receipts
+
+        return write_receipts(batch, out, output)
     if not evm:
         return _write_receipt(job, out or RECEIPT, privacy, output)
     from quorate.cli.jobs.evm import write_for_evm

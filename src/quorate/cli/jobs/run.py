@@ -105,7 +105,8 @@ RUN_PAGE = epilogue(
 )
 SUBMIT_PAGE = epilogue(
     "quorate submit sales.py --file sales.csv\nquorate status --watch\nquorate result\n"
-    "quorate submit --each 'sets/*.csv' --hours 2 fit.py",
+    "quorate submit --each 'sets/*.csv' --hours 2 fit.py\n"
+    "quorate submit --checkpoint-exit-code 85 --budget 900000000 --container gromacs.tar -- sh segment.sh",
     *REFUSALS,
     errors.IdempotencyConflict,
     errors.MatchTimeout,
@@ -146,6 +147,8 @@ def run_from(
     if Mode.HERE in mode:
         here = True
         options = forced_here(options)
+    if options.checkpoint_exit_code is not None and not (here and Mode.EACH in mode):
+        return _run_chain(words, options, result_options, mode, output, place)
     if Mode.EACH in mode:
         from quorate.cli.jobs.each_run import run_each
 
@@ -185,6 +188,35 @@ def _run_program(
             live.again()
 
     with reporting_cost(allowance, is_free=bool(place)):
+        return run_until_complete(first, attempt, partial(draft_request, options), announce_repeat, allowance)
+
+
+def _run_chain(
+    words: Sequence[str],
+    options: JobOptions,
+    results: RunResultOptions,
+    mode: Mode,
+    output: OutputOptions,
+    place: Place,
+) -> int:
+    """Run a program in segments. If it has lacked files, the command goes on with a new chain that has them."""
+    from quorate.cli.jobs import chain_commands
+    from quorate.cli.jobs.job_draft import draft_request
+    from quorate.client.run_loop import run_until_complete
+
+    if Mode.EACH in mode:
+        return chain_commands.run_chains(words, options, results, output)
+    where = destination(results.out, older=options.wasm is not None)._replace(exit_code=results.exit_code)
+    allowance = RunAllowance(options.budget, options.file, options.dir)
+
+    def attempt(draft: Draft) -> int:
+        reviewed = where._replace(review=partial(_review, draft, options, where))
+        command = chain_commands.ChainCommand(draft, words, options, results.force, output)
+        return command.run_here(reviewed, place) if Mode.HERE in mode else command.run_away(reviewed, allowance)
+
+    with holding_notes():
+        first = draft_in_mode(mode, options, words, output)
+        announce_repeat = partial(render.note_field, "again")
         return run_until_complete(first, attempt, partial(draft_request, options), announce_repeat, allowance)
 
 
@@ -242,22 +274,28 @@ def submit(
     """Start a job like `run`, but do not wait for it. Its id is the last word printed."""
     from quorate.cli.jobs.mode_choice import choose_job_mode, forced_here, require_batch_mode
 
-    if batch_options != NO_BATCH:
+    is_chain = options.checkpoint_exit_code is not None
+    if batch_options not in (NO_BATCH, BatchOptions(force=is_chain)):
         from quorate.cli.jobs.batch_submission import submit_batch
 
         require_batch_mode(Mode.SUBMIT, words, options, batch_options, here=here, key=key)
-        return submit_batch(words, options, batch_options, output)
+        return submit_batch(words, options, batch_options, output).report(output)
     if "--each" in words:
         render.note("--each goes to your program here; for a batch, put it before the program's name")
     # A job on the user's own node is stored, unlike a local run, so --key is allowed with --here.
-    typed = list_typed(options, key="" if here else key)
+    typed = list_typed(options, key="" if here and not is_chain else key)
     mode, runner = choose_job_mode(words, options, Mode.SUBMIT | Mode.HERE if here else Mode.SUBMIT, typed)
     if here:
         options = forced_here(options)
     if runner:
         return runner.submit(options, words, key, output)
     with holding_notes():
-        return submit_draft(draft_in_mode(mode, options, words, output), options, key, output)
+        draft = draft_in_mode(mode, options, words, output)
+        if is_chain:
+            from quorate.cli.jobs.chain_commands import ChainCommand
+
+            return ChainCommand(draft, words, options, batch_options.force, output).submit()
+        return submit_draft(draft, options, key, output)
 
 
 def submit_draft(draft: Draft, options: JobOptions, key: str, output: OutputOptions) -> int:
@@ -324,6 +362,10 @@ def quote(
         return SplitCall(options, words).quote_both(per_mille(colluders), details, output)
     share = per_mille(colluders)
     draft = draft_in_mode(mode, options, words, output)
+    if options.checkpoint_exit_code is not None:
+        from quorate.client.chains.steps import start_chain
+
+        draft = start_chain(draft, options.checkpoint_exit_code)
     return with_chosen_sender(
         lambda client: print_quote_of(client, draft, share, details, output), draft, options, output, None
     )

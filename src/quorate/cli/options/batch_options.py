@@ -23,4 +23,5 @@ class BatchOptions:
     out: Annotated[Path | None, Parameter(group=BATCHES)] = None
     """With --each: create elements/ in this directory (default: the current one). Put it before PROGRAM."""
     force: Annotated[bool, Parameter(group=BATCHES)] = False
-    """With --each: also run the files whose results are saved already. Put it before PROGRAM."""
+    """With --each: also run the files whose results are saved already. With --checkpoint-exit-code: discard the state,
+    and begin again. Put it before PROGRAM."""

@@ -42,7 +42,8 @@ class RunResultOptions(ResultOptions):
     """Run here, and save the command in quorate.toml for `quorate run` and `quorate publish`. Put it before PROGRAM.
     Without PROGRAM, add the options to the saved command."""
     force: Annotated[bool, Parameter(group=PUBLISHING), FOR_MANY] = False
-    """With --bundle, --save, --each or a saved command: also run what is unchanged. Put it before PROGRAM."""
+    """With --bundle, --save, --each or a saved command: also run what is unchanged. With --checkpoint-exit-code:
+    discard the state, and begin again. Put it before PROGRAM."""
     new_clock: Annotated[bool, Parameter(group=PUBLISHING), FOR_REPEATS] = False
     """With --bundle, --save or a saved command: set the fixed clock of the runs to now. Put it before PROGRAM."""
     on: Annotated[str, Parameter(group=HOSTS), FOR_HOSTS] = ""

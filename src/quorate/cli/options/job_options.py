@@ -81,6 +81,11 @@ FOR_NAMED_VOTES = Scope(
     is_before_program=True,
     fixes={PROJECTS: "omit {option}, or run the script as an ordinary job; with --each, add --away"},
 )
+FOR_CHAINS = replace(
+    FOR_NAMED_VOTES,
+    excludes=("array", "anonymous", "buy", "resume", "key"),
+    reasons={"key": "the same command continues a chain"},
+)
 FOR_MODULES = Scope(PROGRAMS, deferred=PROJECTS | SPLITS)
 FOR_PROFILE = Scope(PROGRAMS | PROJECTS | SPLITS, excludes=("container",))
 FOR_CORES = Scope(SCRIPTS, only={Mode.CONTRACT | SPLITS: lambda count: count == 1}, excludes=("cpu_cores",))
@@ -321,6 +326,10 @@ class JobOptions(TableOptions):
     this machine has; at most 1024 for WebAssembly on a network)."""
     fuel: Annotated[int | None, Parameter(group=LIMITS), FOR_LIMITS] = None
     """The limit on work, roughly in instructions, such as 1e11 (default: what the budget buys, at most 1e13)."""
+    checkpoint_exit_code: Annotated[int | None, Parameter(group=LIMITS), FOR_CHAINS] = None
+    """If the program exits with this code, such as 85, start it again with the files that it has left. The limits are
+    then for each such segment, and --budget is for all. The same command continues after an interruption. Put it before
+    PROGRAM."""
     array_seconds: Annotated[float | None, Parameter(group=LIMITS), FOR_ARRAY_TIME] = None
     """The time limit for all runs of an array together, in seconds (default: the limit of one run, or the sum of their
     limits up to 600 if that is more)."""

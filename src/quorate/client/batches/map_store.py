@@ -7,6 +7,7 @@ bytes that the providers have agreed on, and is decoded only by the process that
 from __future__ import annotations
 
 import dataclasses
+import functools
 import typing
 from collections.abc import Sequence
 from itertools import accumulate
@@ -53,6 +54,23 @@ class StoredCall(msgspec.Struct, frozen=True):
         return CallRun(Element(0, self.status, self.exit_code, self.written, self.files, self.record), self.log)
 
 
+def list_stored_fields(draft: Draft) -> dict[str, Any]:
+    names = (field.name for field in dataclasses.fields(Draft) if field.name not in _UNSTORED_FIELDS)
+    return {name: getattr(draft, name) for name in names}
+
+
+@functools.cache
+def define_stored_draft() -> type[msgspec.Struct]:
+    """Return the type that decodes what `list_stored_fields` returns. Each field is optional."""
+    types = typing.get_type_hints(Draft, localns={"RunRequest": Any})
+    fields = [(name, kind, msgspec.UNSET) for name, kind in types.items() if name not in _UNSTORED_FIELDS]
+    return msgspec.defstruct("StoredDraft", fields)
+
+
+def read_stored_fields(stored: msgspec.Struct) -> dict[str, Any]:
+    return {name: value for name, value in msgspec.structs.asdict(stored).items() if value is not msgspec.UNSET}
+
+
 class MapStore:
     """The files of the map in `folder`. Only the process that holds the batch's lock may write them."""
 
@@ -67,8 +85,7 @@ class MapStore:
                 file.writelines(calls)
         except OSError as error:
             raise world_error(error, self._folder, "write") from None
-        names = [field.name for field in dataclasses.fields(Draft) if field.name not in _UNSTORED_FIELDS]
-        stored = [{name: getattr(draft, name) for name in names} for draft in drafts]
+        stored = [list_stored_fields(draft) for draft in drafts]
         for larger in stored[1:]:  # the code and the files are the same for each size
             del larger["input"], larger["module"], larger["dependencies"]
         replace_file(self._folder / "drafts", msgspec.msgpack.encode(stored))
@@ -89,13 +106,11 @@ class MapStore:
 
     def read_drafts(self) -> list[Draft]:
         """Return the drafts without calls, the smallest first."""
-        types = typing.get_type_hints(Draft, localns={"RunRequest": Any})
-        fields = [(name, kind, msgspec.UNSET) for name, kind in types.items() if name not in _UNSTORED_FIELDS]
-        optional = msgspec.defstruct("StoredDraft", fields)
+        optional = define_stored_draft()
         drafts = []
         values: dict[str, Any] = {}
         for stored in self._read("drafts", list[optional]):  # type: ignore[valid-type]
-            values |= {name: one for name, one in msgspec.structs.asdict(stored).items() if one is not msgspec.UNSET}
+            values |= read_stored_fields(stored)
             drafts.append(Draft(**values))
         return drafts
 

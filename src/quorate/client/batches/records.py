@@ -18,13 +18,14 @@ import msgspec
 
 from quorate import errors
 from quorate.api.error_codes import error_named, problem_of
+from quorate.client.formatting.units import age, plural
 from quorate.client.keys.keyring import keyring_of
 from quorate.client.records.draft_origin import PulledImage
 from quorate.client.wall_clock import now_ms
 from quorate.files.private import lack_of_room, make_private_folder
 from quorate.home.config import home_folder
 from quorate.model.demands import Proof
-from quorate.model.units import MIB
+from quorate.model.units import HOUR_MS, MIB
 
 if TYPE_CHECKING:
     import sqlite3
@@ -59,7 +60,8 @@ class BatchOrder(msgspec.Struct, frozen=True, kw_only=True):
     `settings` is what `digest_settings` returns for its program.
 
     A detached map has the name of its `function`, and no pattern or options. Its runs are calls, and `results` is the
-    batch's own directory.
+    batch's own directory. With a `checkpoint_exit_code`, each run is a chain (`client/chains/`). A single chain has
+    neither a pattern nor `results`.
     """
 
     name: str
@@ -80,6 +82,11 @@ class BatchOrder(msgspec.Struct, frozen=True, kw_only=True):
     settings: str = ""
     image: PulledImage | None = None
     """The image from a registry with which the batch began. Its tag may have changed since."""
+    checkpoint_exit_code: int = 0
+
+    @property
+    def is_single_chain(self) -> bool:
+        return bool(self.checkpoint_exit_code) and not self.pattern
 
 
 class StoredError(msgspec.Struct, frozen=True):
@@ -132,6 +139,27 @@ class Activity(msgspec.Struct, frozen=True):
     notes: tuple[str, ...] = ()
 
 
+class ChainProgress(msgspec.Struct, frozen=True):
+    """The segments of a batch's chains. Of those that are `done`, several providers have voted for `agreed`.
+
+    `segment` is the latest one of a single chain, and 0 with --each. `elapsed_ms` is the sum of the segments' times.
+    """
+
+    segment: int
+    done: int
+    agreed: int
+    elapsed_ms: int
+
+    def describe(self) -> str:
+        """Return a line such as `segment 14; 13 agreed; 31 h`. One segment without a vote makes all unchecked."""
+        verdict = "agreed" if self.agreed == self.done else "done, unchecked"
+        if not self.segment:
+            return f"{plural(self.done, 'segment')} {verdict}" if self.done else "no segment done"
+        done = f"{self.done:,} {verdict}; " if self.done else ""
+        time = f"{self.elapsed_ms // HOUR_MS:,} h" if self.elapsed_ms >= HOUR_MS else age(self.elapsed_ms)
+        return f"segment {self.segment:,}; {done}{time}"
+
+
 class BatchProgress(msgspec.Struct, frozen=True, kw_only=True):
     """The state of a batch, as commands and the dashboard show it. `ends_ms` is an estimate, or None."""
 
@@ -152,6 +180,7 @@ class BatchProgress(msgspec.Struct, frozen=True, kw_only=True):
     error: StoredError | None
     notes: tuple[str, ...]
     function: str = ""
+    chain: ChainProgress | None = None
 
     @property
     def is_over(self) -> bool:
@@ -168,7 +197,7 @@ class Batch:
         """The Quorate home directory whose keys and node the batch uses."""
 
     @contextlib.contextmanager
-    def _open(self) -> Iterator[sqlite3.Connection]:
+    def transaction(self) -> Iterator[sqlite3.Connection]:
         import sqlite3  # slow import, which a user without batches does not need
 
         try:
@@ -189,14 +218,14 @@ class Batch:
         """Return whether the batch was stored completely."""
         if not (self.folder / DATABASE).exists():
             return False
-        with self._open() as database:
+        with self.transaction() as database:
             has_table = database.execute("SELECT 1 FROM sqlite_master WHERE name = 'facts'").fetchone()
             return bool(has_table and database.execute("SELECT 1 FROM facts").fetchone())
 
     def begin(self, order: BatchOrder, runs: Sequence[BatchRun]) -> None:
         """Store the order and its runs in place of any earlier ones. Earlier payments still count."""
         activity = Activity("starting", now_ms(), sum(run.state in ("done", "failed") for run in runs))
-        with self._open() as database:
+        with self.transaction() as database:
             database.executescript(SCHEMA)
             database.execute("DELETE FROM runs")
             database.executemany("INSERT INTO runs VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)", runs)
@@ -204,7 +233,7 @@ class Batch:
             database.executemany("REPLACE INTO facts VALUES (?, ?)", facts)
 
     def _read_fact(self, name: str, kind: type[_Fact]) -> _Fact:
-        with self._open() as database:
+        with self.transaction() as database:
             row = database.execute("SELECT json FROM facts WHERE name = ?", (name,)).fetchone()
         try:
             return msgspec.json.decode(row[0] if row else b"", type=kind)
@@ -221,7 +250,7 @@ class Batch:
         """Change these fields of the `Activity`. Only the process that holds the batch's lock may call this."""
         before = self.read_activity()
         if (after := msgspec.structs.replace(before, **changes)) != before:
-            with self._open() as database:
+            with self.transaction() as database:
                 database.execute("REPLACE INTO facts VALUES ('activity', ?)", (msgspec.json.encode(after),))
         if after.state not in UNDER_WAY:  # it may have secrets, and the next start stores it again
             (self.folder / ENVIRONMENT_FILE).unlink(missing_ok=True)
@@ -230,13 +259,13 @@ class Batch:
         """Return up to `limit` runs from the index `start` on, in the order of their files. `states` filters them."""
         condition = f"AND state IN ({', '.join('?' * len(states))})" if states else ""
         query = f"SELECT * FROM runs WHERE place >= ? {condition} ORDER BY place LIMIT ?"
-        with self._open() as database:
+        with self.transaction() as database:
             return [BatchRun(*row) for row in database.execute(query, (start, *states, limit))]
 
     def record_key(self, places: Sequence[int], key: str, redraws: int) -> None:
         """Record that the runs at `places` are about to be submitted as one job. An empty key forgets their job."""
         query = "UPDATE runs SET state = 'waiting', job = '', key = ?, element = ?, redraws = ? WHERE place = ?"
-        with self._open() as database:
+        with self.transaction() as database:
             database.executemany(query, ((key, element, redraws, place) for element, place in enumerate(places)))
 
     def record_states(self, changes: Iterable[tuple[int, RunState, str, errors.QuorateError | None]]) -> None:
@@ -246,23 +275,23 @@ class Batch:
             for place, state, job, error in changes
         ]
         if rows:
-            with self._open() as database:
+            with self.transaction() as database:
                 database.executemany("UPDATE runs SET state = ?, job = ?, error = ? WHERE place = ?", rows)
 
     def record_payment(self, job: str, paid_micro: int) -> bool:
         """Record the price of a job, and return whether it was not known before."""
-        with self._open() as database:
+        with self.transaction() as database:
             return bool(database.execute("INSERT OR IGNORE INTO payments VALUES (?, ?)", (job, paid_micro)).rowcount)
 
     def read_payments(self) -> Mapping[str, int]:
         """Return the price of each job that has ended, in micro-credits."""
-        with self._open() as database:
+        with self.transaction() as database:
             return dict(database.execute("SELECT job, paid_micro FROM payments"))
 
     def select_jobs(self, jobs: Sequence[str]) -> set[str]:
         """Return those of these jobs that the batch has submitted."""
         marks = ", ".join("?" * len(jobs))
-        with self._open() as database:
+        with self.transaction() as database:
             found = {job for (job,) in database.execute(f"SELECT job FROM payments WHERE job IN ({marks})", jobs)}
             if len(found) < len(jobs):
                 found.update(job for (job,) in database.execute(f"SELECT job FROM runs WHERE job IN ({marks})", jobs))
@@ -271,7 +300,7 @@ class Batch:
     def read_progress(self) -> BatchProgress:
         order = self.read_order()
         activity = self.read_activity()
-        with self._open() as database:
+        with self.transaction() as database:
             counts = dict(database.execute("SELECT state, COUNT(*) FROM runs GROUP BY state"))
             (paid_micro,) = database.execute("SELECT COALESCE(SUM(paid_micro), 0) FROM payments").fetchone()
         done, failed, running, waiting = (counts.get(state, 0) for state in ("done", "failed", "running", "waiting"))
@@ -300,7 +329,20 @@ class Batch:
             error=activity.error,
             notes=activity.notes,
             function=order.function,
+            chain=self._read_chain_progress(order, activity, is_done=bool(done)),
         )
+
+    def _read_chain_progress(self, order: BatchOrder, activity: Activity, *, is_done: bool) -> ChainProgress | None:
+        if not order.checkpoint_exit_code:
+            return None
+        query = "SELECT COUNT(*), SUM(agreed > 1), SUM(elapsed_ms), MAX(ended_ms) FROM segments"
+        with self.transaction() as database:
+            done, agreed, elapsed_ms, ended_ms = (value or 0 for value in database.execute(query).fetchone())
+        if not order.is_single_chain:
+            return ChainProgress(0, done, agreed, elapsed_ms)
+        if activity.state in UNDER_WAY:
+            elapsed_ms += max(0, now_ms() - max(ended_ms, activity.submitted_ms))
+        return ChainProgress(done if is_done else done + 1, done, agreed, elapsed_ms)
 
 
 def _find_folder(home: Path | None) -> Path:

@@ -48,8 +48,9 @@ def start_batch(
             batch_process.cancel_jobs(batch, dropped)
         paid_micro = sum(batch.read_payments().values())
     if not order.has_budget:
-        most_micro = paid_micro + compute_batch_most_micro(len(unfinished), order.run_most_micro)
-        order = msgspec.structs.replace(order, most_micro=most_micro)
+        are_chains = bool(order.checkpoint_exit_code)
+        more_micro = compute_batch_most_micro(len(unfinished), order.run_most_micro, are_chains=are_chains)
+        order = msgspec.structs.replace(order, most_micro=paid_micro + more_micro)
     batch_process.store_environment(batch, variables)
     batch.begin(order, runs)
     (batch.folder / batch_process.CANCEL_FILE).unlink(missing_ok=True)

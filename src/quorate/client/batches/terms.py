@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TypedDict
+from typing import NamedTuple, TypedDict
 
 from quorate.client.drafting.defaults import Fitted
 from quorate.client.formatting.units import odds
@@ -12,6 +12,9 @@ from quorate.verify.collusion_odds import repeat_ppb
 
 REDRAWS_MAX = 3
 COLLUDERS_PER_MILLE = 200
+SEGMENTS_DEFAULT = 10
+"""Without a budget, a chain may cost as much as this many segments that use all of their limits."""
+SEGMENTS_QUOTED = 100
 ODDS_UNKNOWN = "your node is too old to include absent providers and fresh draws in these odds"
 
 
@@ -28,9 +31,10 @@ def compute_most_micro(quote: Quote) -> int:
     return quote.most_micro + quote.attempts_micro + quote.bond_fees_micro
 
 
-def compute_batch_most_micro(runs: int, run_most_micro: int) -> int:
+def compute_batch_most_micro(runs: int, run_most_micro: int, *, are_chains: bool = False) -> int:
     """Return the default limit for the price of these runs. It has room for lost jobs, whose fees may be charged."""
-    return (runs + REDRAWS_MAX) * run_most_micro if runs else 0
+    jobs = runs * SEGMENTS_DEFAULT if are_chains else runs
+    return (jobs + REDRAWS_MAX) * run_most_micro if runs else 0
 
 
 def compute_worst_ppb(risk: Risk) -> int | None:
@@ -52,6 +56,23 @@ def describe_odds(risk: Risk) -> str:
         f"{usual}; with only {risk.thin_operators} operators online and {1 + REDRAWS_MAX} draws for a run, in at most "
         f"{worst_ppb / 10**7:.3g} %"
     )
+
+
+class ChainOdds(NamedTuple):
+    """The odds that a chain of this many `segments` has a wrong result. `wrong_ppb` is None if they are unknown."""
+
+    segments: int
+    wrong_ppb: int | None
+
+    @classmethod
+    def of(cls, quote: Quote) -> ChainOdds:
+        return cls(SEGMENTS_QUOTED, repeat_ppb(quote.risk.wrong_ppb, SEGMENTS_QUOTED) if quote.risk else None)
+
+    def describe(self) -> str:
+        line = "the price and the odds are for one segment, and both add up"
+        if self.wrong_ppb:
+            return f"{line}: after {self.segments} segments, the result is wrong in {odds(self.wrong_ppb)}"
+        return f"{line}; one wrong segment would make all later ones wrong"
 
 
 def read_vote_terms(fitted: Fitted) -> VoteTerms:

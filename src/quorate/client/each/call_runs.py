@@ -14,8 +14,7 @@ from quorate.client.blocking import Quorate
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted
 from quorate.client.each.batch_runs import BatchRuns
-from quorate.client.each.file_results import Ending
-from quorate.client.each.file_runs import OpenedRuns, StartedFiles
+from quorate.client.each.file_runs import OpenedRuns, RunEndings, StartedFiles
 from quorate.client.functions.call_drafts import add_calls
 from quorate.client.functions.map_parts import save_receipt
 from quorate.client.functions.part_window import Part
@@ -24,7 +23,6 @@ from quorate.client.functions.stored_calls import LIST_FILES
 from quorate.client.results.array_elements import Element
 from quorate.client.results.chunk_ends import CallRun
 from quorate.client.results.result import Result
-from quorate.client.results.result_files import SavedFile
 from quorate.guest.calling import RETURNED
 from quorate.model.runs.large_files import LocalFile
 
@@ -64,29 +62,13 @@ def _require_unchanged(file: LocalFile) -> None:
         raise errors.UnreadableFile(message, field="files", fix="call spawn_map again, which starts a new map")
 
 
-class _CallEndings:
-    """Collects how the calls have ended, for the records of the batch."""
-
-    def __init__(self) -> None:
-        self.endings: dict[int, Ending] = {}
-        self.saved: list[SavedFile] = []
-        self.notes: list[str] = []
-        self.earlier_micro = 0
-
-    def save(self, place: int, element: Element, error: errors.QuorateError | None, job: str, paid_micro: int) -> None:
-        self.endings[place] = Ending(None, error, job)
-
-    def add_note(self, place: int, line: str) -> None:
-        self.notes.append(line)
-
-
 class CallRuns(BatchRuns):
     """The unfinished calls of a detached map."""
 
     def __init__(self, batch: Batch) -> None:
         self._store = MapStore(batch.folder)
         self._facts = self._store.read_facts()
-        super().__init__(StoredDrafts(self._store), _CallEndings(), batch)
+        super().__init__(StoredDrafts(self._store), RunEndings(), batch)
 
     def _fit(self, compute: Quorate, places: Sequence[int]) -> Fitted:
         with errors.ReplaceFix(errors.UnaffordableJob, fix=RAISE_BUDGET):

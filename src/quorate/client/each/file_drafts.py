@@ -142,7 +142,7 @@ class FileDrafts:
         plain = replace(template, budget_micro=0, timeouts=timeouts, expires_in_ms=0, local_files=())  # type: ignore[arg-type]
         # Large files count by their content, and not by their dates. The program of a container names its image.
         large, _ = split_off_image(template.local_files)
-        contents = (one.path.encode() + _hash_file(one.source) for one in large)
+        contents = (one.path.encode() + hash_file(one.source) for one in large)
         self.identity = digest("draft", plain.fingerprint, *contents)
         for file in files:
             self._require_room(file)
@@ -173,7 +173,7 @@ class FileDrafts:
         """Return the digest of the script's file, or b"" if the program is not a script that is read again."""
         is_script = self.template.origin is not None and bool(self.template.origin.script)
         program = os.fspath(self._request.program)
-        return _hash_file(program) if is_script and os.path.isfile(program) else b""
+        return hash_file(program) if is_script and os.path.isfile(program) else b""
 
     def _is_large(self, file: EachFile) -> bool:
         return len(self.template.input) + file.local.size_bytes + HEADER_BYTES > INPUT_BYTES_MAX
@@ -194,7 +194,7 @@ class FileDrafts:
         return self.template.origin.renamed if self.template.origin else ()
 
     def _name_run(self, file: EachFile) -> str:
-        content = _hash_file(file.name)
+        content = hash_file(file.name)
         return digest("draft", self.identity, file.local.path.encode(), content).hex()
 
     def measure(self, place: int) -> int:
@@ -275,7 +275,7 @@ class FileDrafts:
         return draft
 
 
-def _hash_file(name: str) -> bytes:
+def hash_file(name: str) -> bytes:
     try:
         with open(name, "rb") as stream:
             return hashlib.file_digest(stream, "sha256").digest()

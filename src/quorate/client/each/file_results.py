@@ -7,11 +7,11 @@ import os
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 import msgspec
 
-from quorate.client.each.file_drafts import FileDrafts
+from quorate.client.each.file_drafts import EachFile
 from quorate.client.functions.map_journal import Journal
 from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import list_contents, measure_content
@@ -52,10 +52,20 @@ class Ending(NamedTuple):
     job: str = ""
 
 
+class NamedRuns(Protocol):
+    """The files of the runs, with the digests of the runs and of their settings, as `FileDrafts` has them."""
+
+    files: Sequence[EachFile]
+    settings: str
+
+    @property
+    def names(self) -> list[str]: ...
+
+
 class FileResults:
     """The results in the directory `out`. `endings` holds the outcomes of this command's runs, by file index."""
 
-    def __init__(self, drafts: FileDrafts, out: Path | None, journal: Journal[SavedRun]) -> None:
+    def __init__(self, drafts: NamedRuns, out: Path | None, journal: Journal[SavedRun]) -> None:
         self.endings: dict[int, Ending] = {}
         self.saved: list[SavedFile] = []
         self.notes: list[str] = []
@@ -128,7 +138,7 @@ class FileResults:
 
 
 @contextlib.contextmanager
-def open_results(drafts: FileDrafts, out: Path | None) -> Iterator[FileResults]:
+def open_results(drafts: NamedRuns, out: Path | None) -> Iterator[FileResults]:
     """Yield the results in `out`, which no other command can change meanwhile. Raises WorldError."""
     results = (out or Path()) / ELEMENTS_FOLDER
     path = cache_folder() / "each" / blob_digest(os.fsencode(os.path.realpath(results))).hex()

@@ -79,6 +79,22 @@ class RunResults(Protocol):
     def add_note(self, place: int, line: str) -> None: ...
 
 
+class RunEndings:
+    """Collects how runs have ended, for a batch that stores their results in another way than as files."""
+
+    def __init__(self) -> None:
+        self.endings: dict[int, Ending] = {}
+        self.saved: list[SavedFile] = []
+        self.notes: list[str] = []
+        self.earlier_micro = 0
+
+    def save(self, place: int, element: Element, error: errors.QuorateError | None, job: str, paid_micro: int) -> None:
+        self.endings[place] = Ending(None, error, job)
+
+    def add_note(self, place: int, line: str) -> None:
+        self.notes.append(line)
+
+
 @dataclass(frozen=True, eq=False, kw_only=True)
 class StartedFiles(StartedPart):
     """A started job. `elements` gives, for each file of the part, the index of its element in the job."""

@@ -80,6 +80,8 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
     """The modules that the steps always import. Set if the job copies a whole environment, which may lack them."""
     image: PulledImage | None = None
     """The container's image, if it came from a registry."""
+    chain: str = ""
+    """The id of the batch, if the job is a segment of one of its chains."""
 
     @property
     def is_native(self) -> bool:

@@ -379,7 +379,7 @@ class Submitter:
             return fitted
         return replace(fitted, timeouts=msgspec.structs.replace(least, wait_ms=until_start_ms - least.transfer_ms))
 
-    async def _upload_local_files(self, drafts: Sequence[Draft]) -> list[Draft]:
+    async def upload_local_files(self, drafts: Sequence[Draft]) -> list[Draft]:
         """Upload the drafts' local files as data sets, and return drafts that refer to those data sets."""
         sets: dict[tuple[LocalFile, ...], DataSet | None] = {}
         complete = []
@@ -457,7 +457,7 @@ class Submitter:
                 await self._require_members(draft)
         await self._require_protocol(drafts)
         await self._programs.check_protocol(drafts)
-        complete = await self._upload_local_files(drafts)
+        complete = await self.upload_local_files(drafts)
         if step_ms := max(draft.tier.step_ms for draft in drafts):
             await asyncio.sleep((-time.time_ns() // 1_000_000) % step_ms / 1000)  # hides when the job was made
         if abs(time.time_ns() - self._uploaded_since_ns) > UPLOAD_VALID_NS:

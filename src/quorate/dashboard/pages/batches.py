@@ -97,10 +97,11 @@ def _link(batch: str, state: str = "", start: int = 0) -> str:
 
 
 def _format_command(order: BatchOrder) -> str:
-    if not order.pattern:
+    if not (order.pattern or order.checkpoint_exit_code):
         return "detached map"
     separator = ["--"] if any(word.startswith("-") for word in order.words) else []
-    return shlex.join(["--each", order.pattern, *separator, *order.words])
+    each = ["--each", order.pattern] if order.pattern else []
+    return shlex.join([*each, *separator, *order.words])
 
 
 def _format_options(options: Mapping[str, Any]) -> str:
@@ -123,6 +124,11 @@ def _describe(progress: BatchProgress) -> Headline:
     if progress.failed:
         done += f", {progress.failed:,} failed"
     again = "Submit it again in the same way to run only what is missing."
+    more = "Each result is saved as soon as its run ends."
+    if progress.chain:
+        done = progress.chain.describe() if progress.chain.segment else f"{done}; {progress.chain.describe()}"
+        again = "Submit it again in the same way to continue from its state."
+        more = "Each segment starts as soon as the one before it has ended."
     if progress.function:
         again = "Call retry() on its handle to run the failed and missing calls."
     if progress.state == "stopped":
@@ -136,7 +142,6 @@ def _describe(progress: BatchProgress) -> Headline:
     if progress.waits_for:
         more = sentence(f"it starts no job now, and waits for {progress.waits_for}")
         return Headline("warn", f"Waiting: {done}", more)
-    more = "Each result is saved as soon as its run ends."
     return Headline("warn" if progress.failed else "busy", f"Running: {done}", more)
 
 

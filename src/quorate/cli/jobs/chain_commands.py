@@ -1,0 +1,202 @@
+"""`quorate run` and `submit` with `--checkpoint-exit-code`. At providers a chain is a batch, which `run` watches."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import sys
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import partial
+
+from quorate import errors
+from quorate.cli.jobs import batch_commands, batch_submission, chain_results, run_summary
+from quorate.cli.jobs.batch_submission import Submitted
+from quorate.cli.jobs.result_output import Destination, ended
+from quorate.cli.jobs.run_here import announce, run_with_live_output
+from quorate.cli.jobs.streamed_output import OutputStreamer
+from quorate.cli.options.batch_options import BatchOptions
+from quorate.cli.options.bundle_options import RunResultOptions
+from quorate.cli.options.global_options import OutputOptions
+from quorate.cli.options.job_options import JobOptions
+from quorate.cli.options.option_checks import list_typed
+from quorate.cli.terminal import foreground, render
+from quorate.cli.terminal.transfer_display import TransferDisplay
+from quorate.client.batches import batch_process
+from quorate.client.batches.records import ID_CHARACTERS, Batch, BatchRun, find_batch, list_batches, open_batch
+from quorate.client.batches.starting import claim_batch, start_batch
+from quorate.client.batches.terms import COLLUDERS_PER_MILLE
+from quorate.client.blocking import connect
+from quorate.client.chains import steps
+from quorate.client.chains.chain_runs import begin_chain, store_terms
+from quorate.client.chains.local_chains import open_local_chain, run_segments
+from quorate.client.chains.store import Chain
+from quorate.client.draft import Draft
+from quorate.client.local.local_run import RanHere, arun_here, pack_for_this_machine
+from quorate.client.local.missing_file_reruns import RunAllowance
+from quorate.client.local.places import Place
+from quorate.client.local.run_errors import error_of
+from quorate.client.results.array_elements import Element
+from quorate.client.results.result_files import save_files
+from quorate.crypto.digests import digest
+
+
+def run_chains(words: Sequence[str], options: JobOptions, results: RunResultOptions, output: OutputOptions) -> int:
+    """Run a chain for each file of --each at providers, and wait for them."""
+    if results.exit_code:
+        message = "--exit-code cannot be used with chains for --each at providers"
+        raise errors.ContradictoryOptions(message, field="exit-code", fix="omit --exit-code")
+    wanted = BatchOptions(each=results.each, out=results.out, force=results.force)
+    batch = _wait(batch_submission.submit_batch(words, options, wanted, output), output)
+    return batch_commands.show_result(batch, is_json=output.json)
+
+
+def _wait(submitted: Submitted, output: OutputOptions) -> Batch:
+    if not output.json:
+        render.note_field(submitted.label, submitted.line)
+    batch_commands.watch_batch(submitted.batch, as_notes=True)
+    return submitted.batch
+
+
+@dataclass(frozen=True)
+class ChainCommand:
+    """A command for one chain. `draft` is the job that it would run without the option."""
+
+    draft: Draft
+    words: Sequence[str]
+    options: JobOptions
+    is_forced: bool
+    output: OutputOptions
+
+    @property
+    def _exit_code(self) -> int:
+        return self.options.checkpoint_exit_code or 0
+
+    def _identify(self) -> str:
+        return steps.identify_chain(self.draft, self.words, list_typed(self.options)).hex()
+
+    def submit(self) -> int:
+        return self._start().report(self.output)
+
+    def _start(self) -> Submitted:
+        """Start the chain, or continue the one that the same command has started before."""
+        run = BatchRun(0, self.draft.name, self._identify())
+        name = digest("draft", run.digest.encode(), os.getcwdb()).hex()
+        earlier = None if self.is_forced else find_batch(name[:ID_CHARACTERS])
+        if earlier and earlier.read_order().digest == name and earlier.read_progress().done:
+            return Submitted(earlier, "finished", f"chain {earlier.id} has its result already; --force runs it again")
+        asked = batch_submission.draft_first_job(self.draft, self.options, earlier)
+        batch = open_batch(name[:ID_CHARACTERS])
+        chain = Chain(batch, run.digest)
+        with claim_batch(batch, name) as lock:
+            if lock is None:
+                return batch_submission.describe_running(batch, self.options, is_same=not self.is_forced)
+            fitted = batch_submission.fit_first_job(asked, COLLUDERS_PER_MILLE)
+            if not self.output.json:
+                batch_submission.announce(fitted)
+            runs = batch_submission.plan_runs(batch, [run], {0}, is_forced=False) if earlier else [run]
+            with connect() as compute, TransferDisplay(json=self.output.json) as display:
+                compute.report_uploads(display)
+                store_terms(compute, batch, asked, fitted.draft, runs if earlier else ())
+                if not chain.exists():
+                    self._note_other_chain(batch)
+                    begin_chain(compute, chain, fitted.draft)
+            self._note_packages(chain, fitted.draft)
+            order = batch_submission.describe_order(name, self.words, self.options, fitted)
+            what = f"chain {batch.id}" + (f" from segment {done + 1:,}" if (done := chain.count_segments()) else "")
+            feeder = start_batch(batch, lock, order, runs)
+            foreground.on_interruption(f"interrupted; chain {batch.id} goes on, and quorate cancel {batch.id} stops it")
+        batch_process.await_start(batch, feeder)
+        return batch_submission.describe_started(batch, what)
+
+    def _note_other_chain(self, batch: Batch) -> None:
+        """Say so if the user may expect this command to continue a chain, but it begins a new one."""
+        for other in list_batches():
+            order = other.read_order()
+            is_alike = order.is_single_chain and (order.directory, order.words) == (os.getcwd(), tuple(self.words))
+            if is_alike and other.id != batch.id:
+                progress = other.read_progress()
+                if progress.chain and (progress.chain.done or not progress.is_over) and not progress.done:
+                    cause = f"the program, its files or its options differ from those of chain {other.id}"
+                    render.note_field("note", f"this is a new chain that begins with segment 1, because {cause}")
+                return
+
+    def _note_packages(self, chain: Chain, current: Draft) -> None:
+        if chain.read_draft().program.digest != current.program.digest:
+            render.note_field(
+                "note", "the chain keeps the runtime and packages that it began with; --force begins again"
+            )
+
+    def run_away(self, where: Destination, allowance: RunAllowance) -> int:
+        """Start the chain, wait for it, and deliver its result. Raises RunAgain."""
+        batch = _wait(self._start(), self.output)
+        progress = batch.read_progress()
+        allowance.paid_micro.append(progress.paid_micro)
+        error = batch_commands.find_error(batch, progress)
+        if error is None:
+            return chain_results.deliver_result(batch, where, self.output, has_run=True)
+        failed = self._show_failed_segment(batch, where) if progress.failed else ()
+        if progress.chain and progress.chain.done:
+            error.extend_fix(batch_commands.describe_recovery(progress))
+        if self.output.json:
+            render.say_json(chain_results.describe_failure(progress, error))
+        return ended(error, failed, where, self.output)
+
+    def _show_failed_segment(self, batch: Batch, where: Destination) -> tuple[Element, ...]:
+        """Print what the segments have printed, and return the one that has failed if it has a result."""
+        (run,) = batch.list_runs()
+        with connect() as compute:
+            if not compute.status(run.job).has_result:
+                return ()
+            (element,) = compute.result(run.job).elements()
+            record, seen = steps.read_record(compute.origin_of(run.job), element, self._exit_code)
+            where.review(record, [seen])
+            log = compute.logs(run.job)
+        if not self.output.json:
+            if log:
+                render.note(log.decode(errors="replace").removesuffix("\n"))
+            if not element.unchecked:
+                earlier = b"".join(trace.stdout for trace in Chain(batch, run.digest).list_traces())
+                render.say_bytes(earlier + element.written, before_notes=True)
+        return (seen,)
+
+    @foreground.interrupt_on_termination()
+    def run_here(self, where: Destination, place: Place) -> int:
+        """Run the chain on this machine, and deliver its result. Raises RunAgain."""
+        began_s = time.monotonic()
+        with open_local_chain(self._identify(), is_forced=self.is_forced) as chain:
+            ready = pack_for_this_machine(self.draft)
+            announce(ready, self.output)
+            foreground.on_interruption("interrupted; the same command continues after the last finished segment")
+            if done := chain.count_segments():
+                render.note_field("again", f"continuing with segment {done + 1:,}; --force begins again")
+            # A pipe gets the output at the end, because it could not take back that of a chain which has lacked files.
+            is_live = sys.stdout.isatty() and not (where.stdout or ready.votes_on_files)
+            run = partial(self._run_segment, chain, place, is_live)
+            draft, ran, joined = run_segments(chain, ready, self._exit_code, run, where.review)
+            error = error_of(draft, ran.elements, ran.logs[0], chain.batch.folder)
+            if error and draft.segment > 1:
+                # Its files may be half written, and in the user's directory they would become a new chain's inputs.
+                folder = chain.folder / "failed"
+                save_files(joined.element.files, folder)
+                steps.name_segment(error, draft.segment)
+                error.extend_fix(f"its files are in {folder}/, and the same command repeats that segment")
+                where = where._replace(saves_files=False)
+            elapsed_ms = int(1000 * (time.monotonic() - began_s))
+            facts = {"chain": {"segment": draft.segment}, "elapsed_ms": elapsed_ms, "paid_micro": 0}
+            summary = f"{render.plural(draft.segment, 'segment')}; {run_summary.done_here(elapsed_ms)}"
+            delivery = chain_results.Delivery(joined, draft.origin, "", facts, summary, error, is_printed=is_live)
+            with contextlib.closing(ran):
+                delivery.hand_over(where, self.output)
+            if error is None:
+                chain.forget()
+        return ended(error, ran.elements, where, self.output)
+
+    def _run_segment(self, chain: Chain, place: Place, is_live: bool, draft: Draft) -> RanHere:
+        live = OutputStreamer(with_output=is_live)
+        work = partial(arun_here, draft, None, place=place, destination=chain.batch.folder)
+        ran = run_with_live_output(work, live, self.output)
+        if not self.output.json:
+            live.finish(ran.elements[0].written if is_live else b"", ran.logs[0])
+        return ran

@@ -1,0 +1,201 @@
+"""`quorate result` and `receipt` for chains. They read what the feeder has stored, and ask the node only for the files
+that are large or unchecked."""
+
+from __future__ import annotations
+
+import contextlib
+from functools import partial
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import msgspec
+
+from quorate import errors
+from quorate.cli.jobs import batch_commands, run_summary
+from quorate.cli.jobs.result_output import Destination, ended, ends_as_data, save_with_progress, saved_as_data
+from quorate.cli.jobs.results import RECEIPT
+from quorate.cli.options.global_options import OutputOptions
+from quorate.cli.terminal import foreground, render
+from quorate.cli.terminal.output_files import write_whole
+from quorate.client.batches.records import Batch, BatchProgress, BatchRun
+from quorate.client.blocking import connect
+from quorate.client.chains.steps import JoinedRun, join_segments
+from quorate.client.chains.store import Chain
+from quorate.client.each.file_drafts import describe_files
+from quorate.client.records.draft_origin import Origin
+from quorate.client.records.run_record_check import RunRecord
+from quorate.client.results.array_elements import elements_of
+from quorate.client.results.large_files import list_contents
+from quorate.client.results.result_files import SavedFile, save_files
+from quorate.client.results.unchecked import Unchecked
+from quorate.client.results.unchecked_saving import keep_unchecked
+from quorate.files.private import world_error
+from quorate.market.amount_formatting import in_credits
+from quorate.model.runs.segments import list_large_state
+from quorate.model.runs.step_array import ELEMENTS_FOLDER
+from quorate.receipt.chain import encode_chain
+
+RECEIPTS = Path("receipts")
+
+
+class Delivery(NamedTuple):
+    """The result of a chain whose last segment was `job`. `facts` are for --json, and `summary` is for people.
+    `is_printed` is true if the user has already seen the standard output."""
+
+    run: JoinedRun
+    origin: Origin | None
+    job: str
+    facts: dict[str, Any]
+    summary: str
+    error: errors.QuorateError | None = None
+    is_printed: bool = False
+
+    def hand_over(self, where: Destination, output: OutputOptions) -> None:
+        """Save the files and print the output, as for a single job."""
+        element = self.run.element
+        origin = self.origin
+        if origin:  # a script's record would repeat the note on removed inputs
+            origin = msgspec.structs.replace(origin, sent=tuple(set(origin.sent).difference(self.run.removed)))
+        record = RunRecord(origin, [element])
+        notes = [*self.run.list_notes(), *record.notes()]
+        saved = []
+        if where.saves_files:
+            save = partial(where.save_files, record, (element,))
+            saved = foreground.run(partial(save_with_progress, list_contents(element.files), save, json=output.json))
+        rest = keep_unchecked(element.unchecked, where.folder, "unchecked-", self.job) if element.unchecked else None
+        notes += rest.list_notes() if rest else []
+        if where.stdout is not None:
+            write_whole(where.stdout, element.written, secret=True)
+        if output.json:
+            state = {"state": "failed" if self.error else "completed", **ends_as_data((element,), None)}
+            files = {"files": saved_as_data(saved), "removed": self.run.removed, "notes": notes}
+            render.say_json(state | self.facts | files | ({"unchecked": rest.as_data()} if rest else {}))
+            return
+        if not (where.stdout or self.is_printed):
+            render.say_bytes(element.written, before_notes=True)
+        for line in notes:
+            render.note_field("note", line)
+        parts = ("" if self.error else self.summary, rest.describe() if rest else "", *run_summary.files_parts(saved))
+        if any(parts):
+            render.note_field("saved" if self.error else "done", "; ".join(filter(None, parts)))
+
+
+def _load_state(chain: Chain) -> tuple[JoinedRun, str]:
+    """Return the files of a chain's latest segment with what all have printed, and that segment's job."""
+    latest = chain.find_latest()
+    assert latest is not None
+    output = chain.read_output()
+    (element,) = elements_of(output, unchecked=Unchecked(is_missing=True) if output.vote_on else None)
+    has_large = bool(list_large_state(output))
+    if has_large or (output.vote_on and latest.is_last):
+        with contextlib.suppress(*(() if has_large else (errors.UnknownJob,))), connect() as compute:
+            (element,) = compute.result(latest.job).elements()
+    return join_segments(element, chain.list_traces()), latest.job
+
+
+def deliver_result(batch: Batch, where: Destination, output: OutputOptions, *, has_run: bool = False) -> int:
+    """Deliver the result of a single chain that has succeeded. A command that `has_run` it also prints its log."""
+    chain = Chain(batch, batch.list_runs()[0].digest)
+    joined, job = _load_state(chain)
+    progress = batch.read_progress()
+    assert progress.chain is not None
+    if has_run and joined.log and not output.json:
+        render.note(joined.log.decode(errors="replace").removesuffix("\n"))
+    facts = {"job": job, "batch": batch.id, "chain": progress.chain, "paid_micro": progress.paid_micro}
+    facts["elapsed_ms"] = progress.chain.elapsed_ms
+    summary = f"{progress.chain.describe()}; {in_credits(progress.paid_micro, rough=True)}"
+    Delivery(joined, chain.read_draft().origin, job, facts, summary).hand_over(where, output)
+    return 0
+
+
+def describe_failure(progress: BatchProgress, error: errors.QuorateError) -> dict[str, Any]:
+    """Return the fields for --json of a chain that has ended without its final result."""
+    state = "failed" if progress.state == "ended" else progress.state
+    facts = {"state": state, "batch": progress.batch, "chain": progress.chain, "paid_micro": progress.paid_micro}
+    return facts | {"error": str(error)}
+
+
+def show_result(batch: Batch, where: Destination, output: OutputOptions) -> int:
+    """Deliver the result of a batch of chains. For a chain that has not succeeded, save its latest state instead."""
+    progress = batch_commands.read_progress(batch)
+    is_single = batch.read_order().is_single_chain
+    error = batch_commands.find_error(batch, progress) if progress.is_over else None
+    if not is_single and (where.exit_code or (where.folder and not error)):
+        message = "a batch saves its results where quorate submit was told to; --out is only for unfinished chains"
+        raise errors.ContradictoryOptions(message, field="job", fix="omit that option")
+    if error is None and not is_single:
+        return batch_commands.show_result(batch, is_json=output.json)
+    if not progress.is_over:
+        message = f"the chain has not ended: {batch_commands.describe_progress(progress)}"
+        raise errors.NotFinished(message, field="job", fix=f"wait for it with quorate status {batch.id} --watch")
+    if error is None:
+        return deliver_result(batch, where, output)
+    saved = _save_states(batch, where.folder, output)
+    if output.json:
+        render.say_json(describe_failure(progress, error) | {"files": saved_as_data(saved)})
+    elif saved and progress.chain:
+        what = "the last agreed state" if progress.chain.agreed == progress.chain.done else "the last state, unchecked"
+        render.note_field("saved", "; ".join((f"{what}, not the final result", *run_summary.files_parts(saved))))
+    return ended(error, (), where, output)
+
+
+def _name_runs(batch: Batch) -> list[tuple[BatchRun, str]]:
+    """Return each run with its name, which is that of its directory in `elements/`, or empty for a single chain."""
+    runs = batch.list_runs()
+    if batch.read_order().is_single_chain:
+        return [(runs[0], "")]
+    files = describe_files([run.file for run in runs])
+    return [(run, file.folder.removeprefix(f"{ELEMENTS_FOLDER}/")) for run, file in zip(runs, files, strict=True)]
+
+
+def _save_states(batch: Batch, out: Path | None, output: OutputOptions) -> list[SavedFile]:
+    """Save the states of the unfinished chains. By default they go into a directory that no later job takes for an
+    input, because the same command would then begin a new chain."""
+    saved = []
+    for run, name in _name_runs(batch):
+        chain = Chain(batch, run.digest)
+        if run.state != "done" and (count := chain.count_segments()):
+            files = list_contents(_load_state(chain)[0].element.files)
+            folder = out / name if out else Path(f"unfinished-{batch.id}", name, f"segment-{count}")
+            saved += foreground.run(
+                partial(save_with_progress, files, partial(save_files, files, folder), json=output.json)
+            )
+    return saved
+
+
+def write_receipts(batch: Batch, out: Path | None, output: OutputOptions) -> int:
+    """Write the receipt of a single chain to the file `out`, or that of each chain into the directory `out`."""
+    chains = [(Chain(batch, run.digest), name) for run, name in _name_runs(batch)]
+    if not (chains := [(chain, name) for chain, name in chains if chain.count_segments()]):
+        fix = f"see quorate status {batch.id}"
+        raise errors.NotFinished("no segment has a result yet, so there is no receipt", field="job", fix=fix)
+    is_single = batch.read_order().is_single_chain
+    if str(out) == "-":
+        if not is_single:
+            raise errors.InvalidField("each file has its own receipt", field="out", fix="pass --out a directory")
+        render.say_bytes(b"".join(encode_chain(chains[0][0].read_receipts())))
+        return 0
+    out = out or (RECEIPT if is_single else RECEIPTS)
+    written = [_write_receipt(chain, out if is_single else out / f"{name}.json", is_single) for chain, name in chains]
+    if output.json:
+        render.say_json({"batch": batch.id} | (written[0] if is_single else {"receipts": written}))
+        return 0
+    segments = render.plural(sum(one["segments"] for one in written), "segment")
+    render.say(
+        f"wrote {out}" + ("" if is_single else f"/, {render.plural(len(written), 'receipt')}") + f" for {segments}"
+    )
+    if not all(one["finished"] for one in written):
+        render.note("a chain is not finished: its receipt covers only the segments so far")
+    render.note(f"next: quorate verify {written[0]['receipt']}")
+    return 0
+
+
+def _write_receipt(chain: Chain, path: Path, is_single: bool) -> dict[str, Any]:
+    try:
+        if not is_single:
+            path.parent.mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        raise world_error(error, path.parent, "creating") from None
+    facts = {"receipt": str(path), "segments": chain.count_segments(), "finished": chain.is_finished()}
+    write_whole(path, encode_chain(chain.read_receipts()), secret=False)
+    return facts

@@ -1,0 +1,236 @@
+"""Runs the chains of a batch at providers. Each segment is one job of its run, with its own draws.
+
+A chain holds its data sets under its own names, because the user may replace theirs, and automatic ones expire.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+from collections import deque
+from collections.abc import Callable, Sequence
+
+import msgspec
+
+from quorate import errors
+from quorate.client.batches.records import Batch, BatchRun
+from quorate.client.blocking import Quorate
+from quorate.client.chains import steps
+from quorate.client.chains.store import TERMS, Chain, SegmentRow, create_tables, list_chains
+from quorate.client.draft import Draft
+from quorate.client.drafting.defaults import Fitted
+from quorate.client.drafting.segment_drafts import draft_next_segment, require_voted_input
+from quorate.client.each.batch_runs import BatchRuns
+from quorate.client.each.file_drafts import EachFile, FileDrafts, describe_files
+from quorate.client.each.file_results import Ending
+from quorate.client.each.file_runs import OpenedRuns, RunResults, StartedFiles
+from quorate.client.formatting.units import short
+from quorate.client.functions.part_window import Part
+from quorate.client.keys.keyring import keyring_of
+from quorate.client.results.result import Result
+from quorate.crypto.segment_links import tag_input
+from quorate.market.amount_formatting import in_credits
+from quorate.model.demands import Proof
+from quorate.model.responses.views import DISAGREE
+from quorate.model.runs.output import Output
+from quorate.model.runs.workspace import RunInput
+from quorate.model.serialization.codec import decode
+from quorate.verify.methods import method_of
+
+SEGMENT_ERRORS = (
+    *(errors.JobError, errors.PeerError, errors.ResultGone),
+    *(errors.UnsentFiles, errors.BadScript, errors.TooLarge, errors.ContradictoryOptions),
+)
+"""After these errors a segment's result is of no use. After any other, a later process collects the same job again."""
+INPUTS = "input"
+
+
+def with_proof(draft: Draft, proof: Proof) -> Draft:
+    """Return the draft with the vote of its chain's other segments."""
+    is_bought = method_of(proof).is_bought
+    return dataclasses.replace(draft, proof=proof, left_open=draft.left_open - {"proof"}, is_placed=is_bought)
+
+
+def store_terms(compute: Quorate, batch: Batch, asked: Draft, fitted: Draft, kept: Sequence[BatchRun]) -> None:
+    """Store the terms for all further segments, and remove the batch's chains but those of the runs `kept`.
+
+    `fitted` is what `Client.fit` made of `asked`. Its fuel follows today's balance, so each segment chooses that again.
+    """
+    create_tables(batch)
+    if not fitted.is_here:
+        limits = msgspec.structs.replace(fitted.limits, fuel=asked.limits.fuel)
+        fitted = dataclasses.replace(fitted, limits=limits, hold=asked.hold)
+    Chain(batch, TERMS).begin(dataclasses.replace(fitted, input=b""))
+    digests = {run.digest for run in kept}
+    for chain in list_chains(batch):
+        if chain.run not in digests:
+            remove_chain(compute, chain)
+
+
+def begin_chain(compute: Quorate, chain: Chain, fitted: Draft) -> None:
+    """Upload the large inputs of segment 1, and store its draft. The chain then no longer needs the user's files."""
+    chain.begin(compute.hold_inputs(fitted, chain.data_prefix + INPUTS))
+
+
+def remove_chain(compute: Quorate, chain: Chain) -> None:
+    chain.forget()
+    _release_data(compute, chain, ())
+
+
+def _release_data(compute: Quorate, chain: Chain, kept: Sequence[str]) -> None:
+    """Remove the chain's data sets, except those `kept`: its `INPUTS`, or the number of the segment that wrote one."""
+    for name in keyring_of(chain.batch.home).data_names():
+        own = name.removeprefix(chain.data_prefix)
+        if own != name and own not in kept and own.rstrip("0123456789") not in kept:
+            compute.remove_data(name)
+
+
+class ChainDrafts:
+    """Drafts the next segments of a batch's runs. `redraft` reads the user's files, for a chain that has not begun."""
+
+    def __init__(self, batch: Batch, redraft: Callable[[], FileDrafts]) -> None:
+        order = batch.read_order()
+        runs = batch.list_runs()
+        self.chains = [Chain(batch, run.digest) for run in runs]
+        self.template = Chain(batch, TERMS).read_draft()
+        self.identity = self.template.program.digest
+        self.names = [run.digest for run in runs]
+        self.files: Sequence[EachFile] = describe_files([run.file for run in runs]) if order.pattern else []
+        self.settings = order.settings
+        self.redraft = redraft
+
+    def measure(self, place: int) -> int:
+        return self.files[place].local.size_bytes if self.files else 0
+
+    def draft(self, places: Sequence[int]) -> Draft:
+        return self.chains[places[0]].draft_next(self.template)
+
+
+class ChainRuns(BatchRuns):
+    """The unfinished chains of a batch."""
+
+    _drafts: ChainDrafts
+
+    def __init__(self, drafts: ChainDrafts, results: RunResults, batch: Batch) -> None:
+        super().__init__(drafts, results, batch)
+        self._allows_arrays = False
+        if not drafts.files:  # `result` prints the notes of a single chain, and saves its files
+            self._noted.clear()
+
+    def _restore(self, compute: Quorate) -> None:
+        """Put the chains that have begun first, so that none waits behind a run whose file the user has changed."""
+        super()._restore(compute)
+        begun = {chain.run for chain in list_chains(self._batch)}
+        self._waiting = deque(sorted(self._waiting, key=lambda part: self._drafts.names[part.places[0]] not in begun))
+
+    def _fit(self, compute: Quorate, places: Sequence[int]) -> Fitted:
+        chain = self._drafts.chains[places[0]]
+        # A finished chain needs a job only if its saved files were changed, and the node no longer has its result.
+        if self._drafts.files and (chain.is_finished() or not chain.exists()):
+            chain.forget()
+            first = steps.start_chain(self._drafts.redraft().draft(places), self._order.checkpoint_exit_code)
+            begin_chain(compute, chain, compute.fit(with_proof(first, self._order.proof)).draft)
+        try:
+            return super()._fit(compute, places)
+        except errors.UnaffordableJob as error:
+            if error.field != "budget":
+                raise
+            spent = f"{in_credits(self._spent_micro)} of {in_credits(self._order.most_micro, rough=True)} are spent"
+            fix = "run the same command with a higher --budget, which includes what is spent; it continues from here"
+            message = f"the rest of the budget does not cover the next segment: {spent}"
+            raise errors.UnaffordableJob(message, field="budget", fix=fix) from None
+
+    def _read(self, compute: Quorate, started: StartedFiles, result: Result) -> OpenedRuns:
+        return OpenedRuns(result, result.elements(), compute.element_logs(started.job))
+
+    def _accept(self, compute: Quorate, started: StartedFiles, runs: OpenedRuns) -> list[Part]:
+        """Store a segment, and return its run if that needs another. A job that is collected twice is stored once."""
+        place = started.part.places[0]
+        chain = self._drafts.chains[place]
+        latest = chain.find_latest()
+        try:
+            counts = (latest and latest.job == started.job) or self._add_segment(compute, chain, runs)
+        except SEGMENT_ERRORS as error:
+            self._results.endings[place] = Ending(None, error, started.job)
+            self.ended_calls += 1
+            return self._stop_chain(compute, chain, self._results.endings[place])
+        traces = []
+        if counts:
+            self._remove_old_state(compute, chain)
+            if not chain.is_finished():
+                return [Part([place])]
+        else:
+            traces.append(steps.make_trace(runs.elements[0], runs.logs[0], decode(runs.result.canonical(), Output)))
+        joined = steps.join_segments(runs.elements[0], [*chain.list_traces(), *traces])
+        super()._accept(compute, started, runs._replace(elements=[joined.element]))
+        for line in joined.list_notes():
+            self._results.add_note(place, line)
+        return [] if counts else self._stop_chain(compute, chain, self._results.endings[place])
+
+    def _add_segment(self, compute: Quorate, chain: Chain, runs: OpenedRuns) -> bool:
+        """Store the segment with these results, and return False instead if its program has failed."""
+        result, (element,), (log,) = runs
+        record, seen = steps.read_record(compute.origin_of(result.job), element, self._order.checkpoint_exit_code)
+        record.require_complete(None)
+        if not seen.ok:
+            return False
+        draft = chain.read_draft()
+        vote = result.outcome.accepted
+        if vote.link is None or vote.link.start != tag_input(decode(draft.input, RunInput)):
+            message = "the providers' result does not follow from the stored state"
+            raise errors.BadCommitment(
+                message, field="link", fix="run the same command again, which repeats the segment"
+            )
+        output = decode(result.canonical(), Output)
+        state = steps.digest_state(element)
+        number = draft.segment
+        if element.ok:
+            draft = dataclasses.replace(draft, input=b"", module=b"")
+        else:
+            steps.require_progress(chain, state, output)
+            draft = self._draft_following(compute, chain, draft, result, output)
+        view = compute.status(result.job)
+        has_large = bool(result.large_files())
+        row = SegmentRow(number, view.job, view.agreed, view.elapsed_ms, view.ended_ms, state, has_large, element.ok)
+        is_saved_now = element.ok and bool(self._drafts.files)
+        trace = steps.make_trace(element, log, output)
+        chain.add(row, trace, compute.receipt(result.job), draft, None if is_saved_now else output)
+        return True
+
+    def _draft_following(self, compute: Quorate, chain: Chain, draft: Draft, result: Result, output: Output) -> Draft:
+        """Return the segment after `draft`, once the node holds the large files of its `result` as a data set."""
+        state = None
+        if result.large_files():
+            try:
+                state = compute.add_result_data(result.job, f"{chain.data_prefix}{draft.segment}")
+            except errors.NotFinished as error:  # the providers may return, so the feeder waits instead of stopping
+                raise errors.WorldError(error.message, field="result") from None
+        following = draft_next_segment(draft, output, state)
+        require_voted_input(decode(following.input, RunInput), result.outcome.accepted)
+        return following
+
+    def _remove_old_state(self, compute: Quorate, chain: Chain) -> None:
+        """Remove what only earlier segments have needed. The latest result stays, for `quorate result`."""
+        _release_data(compute, chain, () if chain.is_finished() else (INPUTS, str(chain.count_segments())))
+        if (before := chain.find_latest(skip=1)) and before.has_large_files:
+            with contextlib.suppress(errors.UnknownJob, errors.ResultGone):
+                compute.remove_large_files(before.job)
+
+    def _stop_chain(self, compute: Quorate, chain: Chain, ending: Ending) -> list[Part]:
+        """Complete the error of a segment that has a result. Remove a chain without any state, so that the next command
+        drafts it again with the user's current packages."""
+        assert ending.error is not None
+        steps.name_segment(ending.error, chain.count_segments() + 1)
+        if isinstance(ending.error, errors.UnsentFiles):  # `result` would accept that one job, and not continue
+            ending.error.fix = ending.error.fix.replace("quorate result --skip-missing", "add --skip-missing")
+        else:
+            ending.error.extend_fix(f"quorate result {short(ending.job)} saves the files of that segment")
+        if not chain.count_segments():
+            remove_chain(compute, chain)
+        return []
+
+    def _failed(self, started: StartedFiles, error: errors.QuorateError) -> list[Part]:
+        steps.name_segment(error, self._drafts.chains[started.part.places[0]].count_segments() + 1)
+        if self._order.proof.replicas > 1 and (DISAGREE in error.message or isinstance(error, errors.RunTimeout)):
+            error.extend_fix(steps.COUNT_STEPS)
+        return super()._failed(started, error)

@@ -1,0 +1,174 @@
+"""Runs a chain on this machine. Its state is stored like that of a batch, so the same command continues it."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import os
+import shutil
+import time
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from quorate import errors
+from quorate.client.batches import batch_process
+from quorate.client.batches.records import ID_CHARACTERS, Batch
+from quorate.client.chains import steps
+from quorate.client.chains.store import Chain, SegmentRow, create_tables
+from quorate.client.draft import Draft
+from quorate.client.drafting.segment_drafts import draft_next_segment
+from quorate.client.each.file_drafts import FileDrafts
+from quorate.client.each.file_results import FileResults
+from quorate.client.each.file_runs import FileRuns, StartedFiles
+from quorate.client.functions.part_window import Part
+from quorate.client.local.local_run import RanHere, pack_for_this_machine, runnable_here
+from quorate.client.local.machine_limits import with_machine_limits
+from quorate.client.records.run_record_check import RunRecord
+from quorate.client.results.array_elements import Element
+from quorate.client.results.large_files import LargeContent, list_contents
+from quorate.client.results.result_files import save_files
+from quorate.client.wall_clock import now_ms
+from quorate.crypto.digests import digest
+from quorate.files.private import make_private_folder, sync_descriptor, sync_folder, world_error
+from quorate.files.user_cache import cache_folder
+from quorate.model.runs.large_files import LocalFile
+
+Review = Callable[[RunRecord, Sequence[Element]], None]
+
+
+class LocalEnd(NamedTuple):
+    """The segment with which a local chain has succeeded or failed, and the sum of all its segments."""
+
+    draft: Draft
+    ran: RanHere
+    joined: steps.JoinedRun
+
+
+@contextlib.contextmanager
+def open_local_chain(identity: str, *, is_forced: bool) -> Iterator[Chain]:
+    """Yield the locked chain of a run in the current directory. It is removed if it is left without state."""
+    name = digest("draft", identity.encode(), os.getcwdb()).hex()
+    batch = Batch(cache_folder() / "chains" / name[: 2 * ID_CHARACTERS])
+    try:
+        make_private_folder(batch.folder)
+    except OSError as error:
+        raise world_error(error, batch.folder, "creating") from None
+    with batch_process.try_lock(batch) as lock:
+        if lock is None:
+            message = "another command is running this chain"
+            raise errors.WorldError(message, field=steps.FIELD, fix="wait until it ends, or interrupt it")
+        create_tables(batch)
+        chain = Chain(batch, name)
+        if is_forced:
+            chain.forget()
+        try:
+            yield chain
+        finally:
+            if not chain.count_segments():
+                shutil.rmtree(batch.folder, ignore_errors=True)
+
+
+def run_segments(
+    chain: Chain, asked: Draft, exit_code: int, run: Callable[[Draft], RanHere], review: Review
+) -> LocalEnd:
+    """Run segments until the program succeeds or fails. The last is not stored, so deliver it first.
+
+    `review` raises an error for a segment that has lacked something.
+    """
+    terms = runnable_here(pack_for_this_machine(steps.start_chain(asked, exit_code)))
+    if not chain.count_segments():
+        chain.begin(terms)
+    while True:
+        draft = with_machine_limits(_with_current_inputs(chain, chain.draft_next(terms), terms), chain.batch.folder)
+        began_s = time.monotonic()
+        try:
+            ran = run(draft)
+            assert ran.output is not None
+            (element,) = ran.elements
+            record, seen = steps.read_record(draft.origin, element, exit_code)
+            review(record, [seen])
+            if element.ok or not seen.ok:
+                trace = steps.make_trace(element, ran.logs[0], ran.output)
+                return LocalEnd(draft, ran, steps.join_segments(element, [*chain.list_traces(), trace]))
+            with contextlib.closing(ran):
+                _add_segment(chain, draft, ran, int(1000 * (time.monotonic() - began_s)))
+        except errors.JobError as error:
+            raise steps.name_segment(error, draft.segment) from None
+
+
+def _with_current_inputs(chain: Chain, draft: Draft, terms: Draft) -> Draft:
+    """Take the places and dates of the user's large inputs from this command, which has the same content."""
+    current = {file.path: file for file in terms.local_files}
+    files = (
+        file if Path(file.source).is_relative_to(chain.folder) else current.get(file.path, file)
+        for file in draft.local_files
+    )
+    return dataclasses.replace(draft, local_files=tuple(files))
+
+
+def _add_segment(chain: Chain, draft: Draft, ran: RanHere, elapsed_ms: int) -> None:
+    assert ran.output is not None
+    (element,) = ran.elements
+    state = steps.digest_state(element)
+    steps.require_progress(chain, state, ran.output)
+    folder = chain.folder / str(draft.segment)
+    large = _store_large_files(element, folder)
+    row = SegmentRow(draft.segment, "", 0, elapsed_ms, now_ms(), state, bool(large), is_last=False)
+    following = draft_next_segment(draft, ran.output, local_state=large)
+    chain.add(row, steps.make_trace(element, ran.logs[0], ran.output), None, following, None)
+    for older in set(chain.folder.glob("*")) - {folder}:
+        shutil.rmtree(older, ignore_errors=True)
+
+
+def _store_large_files(element: Element, folder: Path) -> list[LocalFile]:
+    """Move a result's large files into `folder`, and write them to the disk before the chain refers to them."""
+    large = {path: one for path, one in list_contents(element.files).items() if isinstance(one, LargeContent)}
+    shutil.rmtree(folder, ignore_errors=True)  # an interrupted command may have left it
+    # Numbers keep `save_files` from renaming or withholding a file because of its name.
+    save_files({str(number): content for number, content in enumerate(large.values())}, folder)
+    files = []
+    try:
+        for number, path in enumerate(large):
+            with (folder / str(number)).open("rb") as file:
+                sync_descriptor(file.fileno())
+                facts = os.fstat(file.fileno())
+            files.append(LocalFile(path, str(folder / str(number)), facts.st_size, facts.st_mtime_ns))
+        for place in (folder, *folder.parents[:2]) if large else ():
+            sync_folder(place)
+    except OSError as error:
+        raise world_error(error, folder, "syncing") from None
+    return files
+
+
+class LocalChainRuns(FileRuns):
+    """Runs the files of `--each` on this machine, each as a chain."""
+
+    def __init__(
+        self,
+        drafts: FileDrafts,
+        results: FileResults,
+        missing: Sequence[int],
+        show: Callable[[str], None],
+        *,
+        exit_code: int,
+        is_forced: bool,
+    ) -> None:
+        super().__init__(drafts, results, missing, show, is_forced=is_forced)
+        self._exit_code = exit_code
+        self._allows_arrays = False
+
+    def _run_part_here(self, started: StartedFiles, run: Callable[[Draft], RanHere]) -> list[Part]:
+        (place,) = started.part.places
+
+        def run_chain(draft: Draft) -> RanHere:
+            end = run_segments(chain, draft, self._exit_code, run, lambda record, parts: record.require_complete(None))
+            for line in end.joined.list_notes():
+                self._results.add_note(place, line)
+            return RanHere((end.joined.element,), (end.joined.log,), end.ran.fuel_used)
+
+        with open_local_chain(self._drafts.names[place], is_forced=self._is_forced) as chain:
+            again = super()._run_part_here(started, run_chain)
+            if self._results.endings[place].error is None:
+                chain.forget()
+        return again

@@ -1,0 +1,154 @@
+"""The rules that a chain follows both at providers and on this machine: which command continues it, whether a segment
+counts, and how the segments add up to one result."""
+
+from __future__ import annotations
+
+import dataclasses
+import os
+import secrets
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple
+
+import msgspec
+
+from quorate import errors
+from quorate.client.chains.store import Chain, Trace
+from quorate.client.draft import Draft
+from quorate.client.drafting.segment_drafts import draft_first_segment
+from quorate.client.each.file_drafts import hash_file
+from quorate.client.records.draft_origin import Origin
+from quorate.client.records.run_record_check import RunRecord
+from quorate.client.results.array_elements import Element
+from quorate.client.results.large_files import hash_content, list_contents
+from quorate.crypto.digests import KEY_BYTES, digest
+from quorate.execute.containers.task import split_off_image
+from quorate.files.file_formatting import some
+from quorate.model.runs.output import Output
+from quorate.model.runs.segments import can_be_state
+from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import PACKAGES, RunInput
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.units import Digest
+
+FIELD = "checkpoint-exit-code"
+COUNT_STEPS = (
+    "checkpoints by wall time cannot be voted on, because each provider stops at another step; stop after a counted "
+    "number of steps, as docs/guides/jobs/long-work.md shows"
+)
+CHANGEABLE_OPTIONS = frozenset(
+    {
+        *("hours", "run_seconds", "memory_mib", "fuel", "output_kib", "storage_mib", "bandwidth_kib", "budget"),
+        *("match_seconds", "transfer_seconds", "wait_seconds", "verify_seconds", "name"),
+        # These only decide which files or which image are sent, and the digest covers those.
+        *("send_needed", "skip_missing", "container", "share_private_image"),
+    }
+)
+"""A command that differs only in these options continues the same chain."""
+
+
+class JoinedRun(NamedTuple):
+    """The segments of a chain as one run, which has the files of the latest. They have deleted the inputs `removed`."""
+
+    element: Element
+    log: bytes
+    removed: tuple[str, ...]
+
+    def list_notes(self) -> list[str]:
+        if not self.removed:
+            return []
+        return [f"the program removed {some(self.removed)}, in its jobs only; your own files are not deleted"]
+
+
+def identify_chain(draft: Draft, words: Sequence[str], typed: Mapping[str, Any]) -> Digest:
+    """Return a digest of what a chain computes: its program, inputs and `typed` options, but not its limits.
+
+    It omits the versions of a script's packages, or a new release of one would discard the work of a week.
+    """
+    is_script = bool(draft.origin and draft.origin.script)
+    options = {name: value for name, value in typed.items() if name not in CHANGEABLE_OPTIONS}
+    request = draft.request
+    added = (request.modules, request.programs, request.r_packages) if request else ()
+    command = msgspec.json.encode(([os.fsencode(word) for word in words], options, added), enc_hook=str, order="sorted")
+    given = decode(start_chain(draft, typed["checkpoint_exit_code"]).input, RunInput)
+    own = given.workspace.files
+    if is_script:  # the code that starts a script has the dates of its files, and changes with each release
+        own = tuple(file for file in own if file.path != given.workspace.name and not file.path.startswith(PACKAGES))
+    workspace = msgspec.structs.replace(given.workspace, name="", files=own, segment=None)
+    large, _ = split_off_image(draft.local_files)
+    return digest(
+        "draft",
+        command,
+        b"" if is_script else b"".join(draft.modules),
+        encode(msgspec.structs.replace(given, workspace=workspace)),
+        *(file.path.encode() + hash_file(file.source) for file in large),
+    )
+
+
+def start_chain(draft: Draft, exit_code: int) -> Draft:
+    """Return the draft as segment 1 of a chain with a new key. Raises a UserError if it cannot be one."""
+    return draft_first_segment(draft, exit_code, secrets.token_bytes(KEY_BYTES))
+
+
+def read_record(origin: Origin | None, element: Element, exit_code: int) -> tuple[RunRecord, Element]:
+    """Return the record with which to check that a segment had all its files, and the run as that check must see it.
+
+    Asking for another segment is no failure. A file that the user has made since the chain began is not missing.
+    """
+    if (element.status, element.exit_code) == (RunStatus.NONZERO_EXIT, exit_code):
+        element = dataclasses.replace(element, status=RunStatus.SUCCESS)
+    if origin is not None:
+        unsent = (one for one in RunRecord(origin, [element]).unsent() if one.path)
+        later = [one.path for one in unsent if _is_newer(one.source, origin)]
+        origin = msgspec.structs.replace(origin, sent=(*origin.sent, *later))
+    return RunRecord(origin, [element]), element
+
+
+def _is_newer(source: str, origin: Origin) -> bool:
+    try:
+        return os.lstat(os.path.join(os.fsdecode(origin.folder), source)).st_mtime_ns > origin.read_ns
+    except OSError:
+        return False
+
+
+def digest_state(element: Element) -> bytes:
+    """Return a digest of the files that pass to the next segment, or b"" if there are none."""
+    contents = sorted(list_contents(element.files).items())
+    parts = [hash_content(content) + path.encode() for path, content in contents if can_be_state(path)]
+    return digest("draft", *parts) if parts else b""
+
+
+def require_progress(chain: Chain, state: bytes, output: Output) -> None:
+    """Raise JobFailed if a segment that asks for another has changed nothing, so that the chain would never end."""
+    latest = chain.find_latest()
+    if state != (latest.state if latest else b"") or any(map(can_be_state, output.removed)):
+        return
+    message = f"the program exited with {output.exit_code} without changing a file, so it would repeat itself forever"
+    fix = "have it save its progress in its working directory, and load that when it starts"
+    if output.vote_on:
+        message += f"; only the voted files ({some(output.vote_on)}) pass to the next segment"
+        fix = "name its checkpoint files with --vote-on too"
+    raise errors.JobFailed(message, field=FIELD, fix=fix)
+
+
+def make_trace(element: Element, log: bytes, output: Output) -> Trace:
+    stdout = element.unchecked.output if element.unchecked else element.written
+    return Trace(stdout, log, element.record, tuple(filter(can_be_state, output.removed)))
+
+
+def join_segments(element: Element, traces: Sequence[Trace]) -> JoinedRun:
+    """Return the latest segment's `element` with all that the segments with these `traces` have printed."""
+    stdout = b"".join(trace.stdout for trace in traces)
+    log = b"".join(trace.log for trace in traces)
+    element = dataclasses.replace(element, record=b"".join(dict.fromkeys(trace.record for trace in traces)))
+    if element.unchecked:
+        element = dataclasses.replace(element, unchecked=dataclasses.replace(element.unchecked, output=stdout, log=log))
+    else:
+        element = dataclasses.replace(element, written=stdout)
+    removed = {path for trace in traces for path in trace.removed}.difference(element.files)
+    return JoinedRun(element, log, tuple(sorted(removed)))
+
+
+def name_segment(error: errors.QuorateError, number: int) -> errors.QuorateError:
+    """Say in `error` which segment it is about, and return it."""
+    error.message = f"in segment {number}, {error.message}"
+    return error

@@ -1,0 +1,167 @@
+"""`--checkpoint-exit-code` starts a program again with its files, at providers and on this machine."""
+
+from __future__ import annotations
+
+import json
+import shlex
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from tests.e2e.jobs.test_batches import kill_feeder
+from tests.support.networks.network import QUICK_REFUNDS, Network, running, until
+from tests.support.programs.native import native_visible
+from tests.support.programs.scripts import write
+from tests.support.terminal import cli_for
+
+import quorate
+from quorate import errors
+from quorate.api.error_codes import exit_code
+from quorate.client.batches.records import find_batch, list_batches
+from quorate.client.chains import local_chains
+
+pytestmark = pytest.mark.slow
+
+COUNT = """
+import os, sys
+last = int(open(sys.argv[1]).read())
+step = int(open("step.txt").read()) + 1 if os.path.exists("step.txt") else 1
+print("step", step)
+open("step.txt", "w").write(str(step))
+if step == 1:
+    open("first.txt", "w").write("kept")
+    open("scratch.txt", "w").write("dropped")
+if step == 2:
+    os.remove("scratch.txt")
+if step == 3 and len(sys.argv) > 2:
+    os.remove(sys.argv[2])
+sys.exit(0 if step == last else 85)
+"""
+CHAIN = "--checkpoint-exit-code 85 --runtime python-small"
+
+
+@pytest.fixture(scope="module")
+def network() -> Iterator[Network]:
+    with native_visible("python-small"), running(4, windows=QUICK_REFUNDS) as started:
+        yield started
+
+
+@pytest.fixture
+def typed(network, capfd, monkeypatch, tmp_path):
+    """Return a function that runs a command, checks its exit code, and returns what it has printed."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(local_chains, "cache_folder", lambda: tmp_path / ".cache")
+    write({"count.py": COUNT, "last.txt": "3", "seed.txt": "old"})
+    cli = cli_for(capfd, monkeypatch, network.home)
+
+    def run(line: str, error: type[errors.QuorateError] | None = None):
+        done = cli(*shlex.split(line))
+        assert done.code == (exit_code(error("")) if error else 0), done
+        return done
+
+    yield run
+    for batch in list_batches():
+        cli("cancel", batch.id)
+
+
+def list_files(folder: str) -> dict[str, str]:
+    return {path.name: path.read_text() for path in Path(folder).iterdir()}
+
+
+@pytest.mark.parametrize("place", ["", "--here"])
+def test_the_result_has_all_output_and_the_files_that_still_exist(typed, place):
+    done = typed(f"run {place} {CHAIN} --out out --file last.txt --file seed.txt count.py last.txt seed.txt")
+    assert done.out == "step 1\nstep 2\nstep 3\n"
+    assert list_files("out") == {"first.txt": "kept", "step.txt": "3"}
+    assert "the program removed seed.txt" in done.err
+    assert Path("seed.txt").read_text() == "old"
+    assert ("3 agreed" in done.err) == ("wall time" in done.err) == (not place)
+
+
+def test_a_chain_outlives_its_feeder_and_the_users_files_and_pays_each_segment_once(typed, client):
+    write({"last.txt": "4"})
+    name = typed(f"submit {CHAIN} --name outlives --file last.txt count.py last.txt").out.strip()
+    batch = find_batch(name)
+    until(lambda: batch.read_progress().chain.done, 60)
+    kill_feeder(batch)
+    write({"last.txt": "9", "count.py": "raise SystemExit(3)"})
+    assert "segment 4; 4 agreed; " in typed("status --watch").out.splitlines()[-1]
+    result = json.loads(typed("result --json --out out").out)
+    assert result["output"] == "step 1\nstep 2\nstep 3\nstep 4\n"
+    jobs = client.list(100, text="outlives")
+    assert (len(jobs), sum(view.paid_micro for view in jobs)) == (4, result["paid_micro"])
+    typed(f"receipt {name}")
+    report = quorate.verify_chain("receipt.json", network_id=client.parties.network.hex())
+    assert (report.outcome, len(report.jobs), report.finished) == ("valid", 4, True)
+
+
+def test_a_chain_stops_at_its_budget_and_the_same_command_continues_from_its_state(typed, client):
+    line = f"{CHAIN} --name budget --dir . --budget {{}} count.py last.txt"
+    first = json.loads(typed(f"run --json --out ../first {line.format(10**8)}").out)
+    write({"last.txt": "4"})
+    stopped = typed(f"run {line.format(first['paid_micro'] * 5 // 6)}", errors.UnaffordableJob)
+    assert "higher --budget" in stopped.err
+    saved = typed("result", errors.UnaffordableJob)
+    assert "the last agreed state, not the final result" in saved.err
+    (state,) = Path().glob("unfinished-*/segment-*")
+    assert (state / "step.txt").read_text() == state.name.removeprefix("segment-")
+    done = typed(f"run --hours 2 --out ../second {line.format(10**8)}")
+    assert (done.out, " from segment " in done.err) == ("step 1\nstep 2\nstep 3\nstep 4\n", True)
+    assert len(client.list(100, text="budget")) == 3 + 4
+
+
+@pytest.mark.parametrize("place", ["", "--here"])
+def test_a_segment_that_changes_nothing_stops_the_chain(typed, place):
+    write({"idle.py": "open('same.txt', 'w').write('same')\nraise SystemExit(85)\n"})
+    failed = typed(f"run {place} {CHAIN} idle.py", errors.JobFailed)
+    assert "in segment 2, the program exited with 85 without changing a file" in failed.err
+
+
+def test_each_file_has_its_own_chain_and_receipt(typed):
+    write({"in/a.txt": "1", "in/b.txt": "2"})
+    name = json.loads(typed(f"run --json {CHAIN} --proof trust --away --each 'in/*.txt' count.py").out)["batch"]
+    assert "2 done; 3 segments done, unchecked" in typed(f"status {name}").out
+    typed(f"run --here {CHAIN} --each 'in/*.txt' --out here count.py")
+    assert list_files("elements/b") == list_files("here/elements/b")
+    assert list_files("elements/b") == {"first.txt": "kept", "step.txt": "2", "printed-output.txt": "step 1\nstep 2\n"}
+    receipts = json.loads(typed(f"receipt {name} --json").out)["receipts"]
+    assert [(one["receipt"], one["segments"]) for one in receipts] == [("receipts/a.json", 1), ("receipts/b.json", 2)]
+
+
+def test_a_local_chain_continues_after_an_interruption_unless_its_program_was_edited(typed, monkeypatch):
+    add_segment = local_chains._add_segment
+    stored = []
+
+    def add_and_fail(chain, draft, *rest):
+        add_segment(chain, draft, *rest)
+        stored.append(draft.segment)
+        if len(stored) == 1:
+            raise errors.WorldError("the power is off")
+
+    monkeypatch.setattr(local_chains, "_add_segment", add_and_fail)
+    line = f"run --here {CHAIN} --out ../out --file last.txt count.py last.txt"
+    typed(line, errors.WorldError)
+    write({"count.py": COUNT.replace('"step", step', '"edited", step')})
+    assert typed(line).out == "edited 1\nedited 2\nedited 3\n"
+    write({"count.py": COUNT})
+    assert typed(line).out == "step 1\nstep 2\nstep 3\n"
+    assert stored == [1, 1, 2, 2]
+
+
+def test_a_quote_says_that_the_odds_add_up(typed):
+    line = f"{CHAIN} --colluders 75% --file last.txt count.py last.txt"
+    assert "after 100 segments, the result is wrong in" in " ".join(typed(f"quote {line}").out.split())
+    assert json.loads(typed(f"quote --json {line}").out)["chain"]["segments"] == 100
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "run --checkpoint-exit-code 85 --bundle study.zip count.py",
+        "run --checkpoint-exit-code 85 --each '*.txt' count.py",
+        "submit --checkpoint-exit-code 85 --key once count.py",
+        "submit --checkpoint-exit-code 85 --array last.txt count.py",
+    ],
+)
+def test_other_modes_refuse_the_option_by_name(typed, line):
+    assert "--checkpoint-exit-code cannot be used" in typed(line, errors.ContradictoryOptions).err
