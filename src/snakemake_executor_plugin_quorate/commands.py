@@ -5,7 +5,6 @@ from __future__ import annotations
 import importlib
 import inspect
 import io
-import os
 import zipfile
 from functools import cache
 from pathlib import Path
@@ -46,7 +45,7 @@ class Command(NamedTuple):
 
 
 def name_shell(job: Any) -> str:
-    return os.path.basename(job.resources.get("shell_exec") or shell.get_executable())
+    return Path(job.resources.get("shell_exec") or shell.get_executable()).name
 
 
 def choose_tmpdir(job: Any) -> str:

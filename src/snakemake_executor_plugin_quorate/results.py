@@ -58,7 +58,7 @@ def save_logs(compute: quorate.Quorate, step: Step, result: quorate.Result) -> P
 
 def save_outputs(step: Step, result: quorate.Result, umask: int) -> None:
     """Download the result, and move only the declared outputs into the workflow. Raises QuorateError and OSError."""
-    downloads = locate_work(step) / "result"
+    downloads = locate_work(step) / result.job  # files of an earlier job must not get into a directory output
     for path in result.save(downloads):
         path.chmod(0o666 & ~umask)
     for output in sorted(step.outputs):

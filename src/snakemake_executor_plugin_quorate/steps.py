@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import inspect
 import os
 import re
 import shlex
@@ -119,9 +120,18 @@ def _read_resource(job: Any, name: str, in_unit: str, unit: int) -> int | None:
     amount = job.resources.get(in_unit)
     if not isinstance(amount, int) or amount <= 0:
         return None
-    default = Resources.DEFAULTS["full"].get(name)
-    stated = [one.raw for key, one in job.rule.resources.items() if key in (name, f"{name}_mb", f"{name}_mib")]
-    return None if default and stated == [default] else amount * unit
+    return None if _is_built_in(job.rule, name) else amount * unit
+
+
+def _is_built_in(rule: Any, name: str) -> bool:
+    """Return whether a resource has its built-in formula, of which only the function that evaluates it has a trace."""
+    resource = rule.resources.get(f"{name}_mb")
+    if name not in Resources.DEFAULTS["full"] or resource is None or not resource.is_evaluable():
+        return False
+    evaluate = inspect.unwrap(resource._evaluator)
+    if not inspect.isfunction(evaluate):
+        return False
+    return inspect.getclosurevars(evaluate).nonlocals.get("value") is Resources.DEFAULTS["full"][name]
 
 
 def build_step(job: Any, settings: ExecutorSettings, unchecked_logs: Collection[str]) -> Step:
@@ -177,7 +187,8 @@ def _write_script(job: Any, directories: list[str], links: dict[str, str]) -> It
     yield 'link() { mkdir -p "${1%/*}/"; ln -sf "$PWD/$2" "$1"; }'
     yield f"[ -e {quote(os.getcwd())} ] || link {quote(os.getcwd())} ."
     tops = {os.path.relpath(path).split("/")[0] for path in (*job.input, *directories, *links) if path}
-    for name in sorted(tops.intersection(RESERVED_NAMES)):
+    reserved = sorted(tops.intersection(RESERVED_NAMES))
+    for name in reserved:
         yield f"mkdir -p {STEP_DIRECTORY}/{name}; link ./{name} {STEP_DIRECTORY}/{name}"
     yield f"mkdir -p -- {shlex.join(sorted(set(filter(None, directories))))}"
     for path, target in links.items():
@@ -192,5 +203,7 @@ def _write_script(job: Any, directories: list[str], links: dict[str, str]) -> It
             yield f": >>{path}/.snakemake_timestamp"
         elif output in job.touch_output:
             yield f": >>{path}"
+    if reserved:  # the log would report these links as left out
+        yield f"rm {' '.join(reserved)}"
     if not job.output:
         yield f": >{STEP_DIRECTORY}/done"

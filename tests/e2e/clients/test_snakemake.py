@@ -213,18 +213,20 @@ def test_nothing_is_paid_for_refused_rules_or_beyond_the_budget(flow: Workflow) 
 
 
 def test_an_interrupt_cancels_and_a_killed_run_does_not_pay_again(flow: Workflow) -> None:
-    flow.write("Snakefile", 'rule slow:\n    output: "out"\n    shell: "sleep {config[s]}; echo done > {output}"\n')
-    process = flow.start("--config", "s=300")
+    flow.write(
+        "Snakefile", 'rule slow:\n    output: "out"\n    shell: "sleep {config[seconds]}; echo done > {output}"\n'
+    )
+    process = flow.start("--config", "seconds=300")
     until(lambda: any(view.round for view in flow.list_jobs()), 60, 0.1)
     process.send_signal(signal.SIGINT)
     process.communicate(timeout=HUNG_S)
     assert [view.state for view in flow.list_jobs()] == ["cancelled"]
 
-    process = flow.start("--nolock", "--config", "s=2")
+    process = flow.start("--nolock", "--config", "seconds=2")
     until(lambda: sum(view.round > 0 for view in flow.list_jobs()) == 2, 60, 0.1)
     process.kill()
     process.communicate()
-    flow.run("--rerun-incomplete", "--config", "s=2")
+    flow.run("--rerun-incomplete", "--config", "seconds=2")
     assert flow.read("out") == "done\n"
     assert len(flow.list_jobs()) == 2
 

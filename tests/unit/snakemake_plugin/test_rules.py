@@ -1,0 +1,132 @@
+"""Which rules the plugin refuses, and what the others ask for. The real Snakemake reads them; no network is needed."""
+
+from __future__ import annotations
+
+import signal
+from collections.abc import Iterator
+from pathlib import Path
+from textwrap import dedent
+
+import pytest
+
+pytest.importorskip("snakemake", reason="the plugin needs the extra [snakemake]")
+
+from snakemake.api import SnakemakeApi
+from snakemake.resources import Resources
+from snakemake.settings.types import DAGSettings, ResourceSettings, SchedulingSettings
+from snakemake_interface_common.exceptions import WorkflowError
+
+import quorate
+from snakemake_executor_plugin_quorate import ExecutorSettings
+from snakemake_executor_plugin_quorate.runner import Runner
+from snakemake_executor_plugin_quorate.steps import MIB, Step
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(autouse=True)
+def workflow_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    handler = signal.getsignal(signal.SIGTERM)  # Snakemake sets its own
+    yield
+    signal.signal(signal.SIGTERM, handler)
+
+
+def fail_to_run(rules: str, *targets: str, **settings: object) -> str:
+    Path("Snakefile").write_text(dedent(rules))
+    resources = ResourceSettings(nodes=1, default_resources=Resources.default("full"))
+    with SnakemakeApi() as api, pytest.raises(WorkflowError) as raised:
+        api.workflow(resources).dag(DAGSettings(targets=frozenset(targets))).execute_workflow(
+            executor="quorate",
+            executor_settings=ExecutorSettings(image="tools.tar", **settings),
+            scheduling_settings=SchedulingSettings(scheduler="greedy"),
+        )
+    return str(raised.value)
+
+
+def test_all_rules_that_cannot_run_are_refused_at_once() -> None:
+    rules = """
+        rule code:
+            output: "a"
+            run: pass
+        rule star:
+            output: "b*"
+            shell: "true"
+        rule outside:
+            output: "../c"
+            shell: "true"
+        rule grouped:
+            output: "d"
+            group: "g"
+            shell: "true"
+        rule apptainer:
+            output: "e"
+            container: "library://tools"
+            shell: "true"
+        rule logging:
+            output: "f"
+            log: "f.log"
+            shell: "true"
+        rule reader:
+            input: "f.log"
+            output: "g"
+            shell: "true"
+        rule writer:
+            output: pipe("h")
+            shell: "true"
+        rule piped:
+            input: "h"
+            output: "i"
+            shell: "true"
+        rule many:
+            output: expand("j{number}", number=range(65))
+            shell: "true"
+    """
+    causes = {
+        "code": "has no `shell:`",
+        "star": "writes b*, and a vote cannot name",
+        "outside": "writes ../c, which is not below",
+        "grouped": "is in a group",
+        "apptainer": "has the image library://tools",
+        "reader": "reads f.log, a log on which nobody votes",
+        "piped": "uses a pipe",
+        "many": "has more than 64 outputs",
+    }
+    message = fail_to_run(rules, *causes)
+    for rule, cause in causes.items():
+        assert f"rule {rule} cannot run on Quorate, because it {cause}" in message
+    assert "rule logging cannot" not in message
+
+
+@pytest.mark.parametrize(
+    ("settings", "expected"),
+    [({"unchecked": ["b"]}, "has no rule b"), ({"files": ["c"]}, "c does not exist"), ({"budget": 0}, "above zero")],
+)
+def test_a_wrong_setting_is_refused(settings: dict[str, object], expected: str) -> None:
+    assert expected in fail_to_run('rule a:\n    output: "a"\n    shell: "true"\n', **settings)
+
+
+def test_stated_resources_are_limits_and_built_in_defaults_are_not(monkeypatch: pytest.MonkeyPatch) -> None:
+    steps: dict[str, Step] = {}
+
+    def watch(runner: Runner, step: Step) -> None:
+        steps[step.rule] = step
+        if len(steps) == 2:
+            raise quorate.UserError("the test ends here")
+
+    monkeypatch.setattr(quorate, "connect", lambda: None, raising=False)
+    monkeypatch.setattr(Runner, "quote", watch)
+    rules = """
+        rule plain:
+            output: "a"
+            shell: "true"
+        rule stated:
+            output: "b"
+            threads: 3
+            resources: mem_mib=500, disk_mib=900, runtime="2h"
+            shell: "true"
+    """
+    assert "the test ends here" in fail_to_run(rules, "a", "b")
+    limits = {rule: (step.threads, step.memory_bytes, step.disk_bytes, step.run_ms) for rule, step in steps.items()}
+    assert limits == {"plain": (1, None, None, None), "stated": (3, 500 * MIB, 900 * MIB, 7_200_000)}

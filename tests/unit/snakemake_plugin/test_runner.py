@@ -1,0 +1,89 @@
+"""Which jobs the plugin repeats, and how it keeps to the budget, with a client whose jobs end as the test says."""
+
+from __future__ import annotations
+
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+pytest.importorskip("snakemake", reason="the plugin needs the extra [snakemake]")
+
+from quorate import errors
+from snakemake_executor_plugin_quorate import ExecutorSettings, runner
+from snakemake_executor_plugin_quorate.steps import Step
+
+pytestmark = pytest.mark.slow
+
+ESCROW_MICRO = 4_000_000
+PRICE_MICRO = 3_000_000
+
+
+class ScriptedRunner(runner.Runner):
+    """It is its own client. Each job ends with the next of the `endings`, or else with a result."""
+
+    def __init__(self, *endings: str, budget: float = 100, shortages: int = 0) -> None:
+        super().__init__(self, ExecutorSettings(budget=budget), lambda note: None)
+        self.endings = list(endings)
+        self.shortages = shortages
+        self.keys: list[str] = []
+
+    def quote(self, step: Step, budget_micro: int | None = None) -> tuple:
+        if self.shortages:
+            self.shortages -= 1
+            raise errors.CohortTooLarge("too few providers")
+        return SimpleNamespace(hold="usual"), SimpleNamespace(escrow_micro=ESCROW_MICRO)
+
+    def submit(self, draft: object, key: str) -> str:
+        self.keys.append(key)
+        return key
+
+    def wait_settled(self, job: str, timeout_s: float) -> SimpleNamespace:
+        self.stopping.wait(0.02)
+        ending = self.endings.pop(0) if self.endings else ""
+        is_split = ending == "split"
+        error = "JobRejected" if is_split else ending
+        return SimpleNamespace(has_result=not error, error=error, has_split_vote=is_split, paid_micro=PRICE_MICRO)
+
+
+@pytest.fixture(autouse=True)
+def quick_polls(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(runner, "POLL_S", 0.001)
+    monkeypatch.setattr(runner, "SHORTAGE_POLL_S", 0.001)
+
+
+def make_step(output: str = "out") -> Step:
+    return Step("rule", "tools.tar", "bash", 1, None, None, None, True, {}, [output], [])
+
+
+@pytest.mark.parametrize(
+    ("endings", "jobs", "has_result"),
+    [
+        (["TransferTimeout", "JobRejected"], 3, True),
+        (["VerifyTimeout"] * 9, 4, False),
+        (["split"], 1, False),
+        (["RunTimeout"], 1, False),
+        (["JobCancelled"], 1, False),
+    ],
+)
+def test_only_a_job_that_lost_its_providers_is_replaced(endings: list[str], jobs: int, has_result: bool) -> None:
+    scripted = ScriptedRunner(*endings)
+    assert scripted.run(make_step()).has_result == has_result
+    assert len(set(scripted.keys)) == jobs
+
+
+def test_a_step_waits_for_providers_but_not_for_ever(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert ScriptedRunner(shortages=3).run(make_step()).has_result
+    monkeypatch.setattr(runner, "SHORTAGE_S_MAX", 0)
+    with pytest.raises(errors.CohortTooLarge):
+        ScriptedRunner(shortages=3).run(make_step("other"))
+
+
+def test_concurrent_steps_share_one_budget() -> None:
+    scripted = ScriptedRunner(budget=10)
+    with ThreadPoolExecutor(5) as pool:
+        futures = [pool.submit(scripted.run, make_step(str(number))) for number in range(5)]
+    assert sum(isinstance(future.exception(), errors.UnaffordableJob) for future in futures) == 2
+    assert scripted.paid_micro == 3 * PRICE_MICRO
