@@ -13,7 +13,7 @@ import cbor2
 from msgspec import to_builtins
 from msgspec.structs import replace
 from tests.products.shares.world.test_share_terms import FORGERIES
-from tests.support.job_town import LIMITS, Stream, Town
+from tests.support.job_town import LIMITS, Play, Stream, Town
 from tests.support.ledger.forced import forced, posted
 from tests.support.values import NO_DEMANDS, TRUST, quorum
 from tests.support.verification import enclave_forgeries
@@ -41,6 +41,7 @@ from quorate.crypto.signing import _statement
 from quorate.errors import QuorateError
 from quorate.execute.functions.task import function_program
 from quorate.language.assembler import assemble
+from quorate.model.claim import ClaimBody, SegmentLink
 from quorate.model.demands import ProofMethod
 from quorate.model.job_parts.dataset import DataUse
 from quorate.model.job_parts.job_labels import Cause, JobLabels
@@ -55,6 +56,7 @@ from quorate.model.serialization.codec import decode, encode
 from quorate.model.signing.identity import Suite
 from quorate.model.signing.signed_statements import Signed
 from quorate.model.transaction import Expire
+from quorate.model.units import NodeId
 from quorate.model.users.key_recovery import KeysReplaced
 from quorate.receipt.parsed_receipt import ParsedReceipt, list_signed_parts
 from quorate.receipt.verify import STEPS, to_json
@@ -103,6 +105,7 @@ def specimens() -> Iterator[Specimen]:
         of_other_jobs,
         of_native_jobs,
         of_named_votes,
+        of_segments,
         of_cases,
         of_functions,
         of_splits,
@@ -227,6 +230,21 @@ def of_named_votes() -> Iterator[Specimen]:
     yield Specimen("named_vote", receipt)
     silent = tuple(line for line in receipt.trust if line != CARRIED["named_files"])
     yield Specimen("an_unchecked_part_is_hidden", replace(receipt, trust=silent), STEP["trust"], "named_vote")
+
+
+def of_segments() -> Iterator[Specimen]:
+    class Linked(Play):
+        def _body(self, member: NodeId) -> ClaimBody:
+            body = super()._body(member)
+            following = b"\3" * 32 if self._says(member) == "relinks" else b"\2" * 32
+            return replace(body, vote=replace(body.vote, link=SegmentLink(b"\1" * 32, following)))
+
+        def output(self, says: str) -> bytes:
+            return super().output("right")
+
+    town = Town()
+    for name, votes in {"segment": {}, "segment_with_a_dissenting_link": {1: "relinks"}}.items():
+        yield Specimen(name, town.receipt(Linked(town, town.job(quorum(4), segment=2), votes, "").to_the_end()))
 
 
 def of_cases() -> Iterator[Specimen]:
