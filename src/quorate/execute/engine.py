@@ -72,6 +72,9 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
     engine: int = FIRST_ENGINE
     """The WebAssembly engine version that the job requests. A module that needs a newer version is refused even if this
     machine has that version, so that all members agree."""
+    returns_files_at_limit: bool = False
+    """Whether a run that uses up its fuel returns the files that it has written. A sandbox then ends in the same way at
+    its time limit. Members stop at different points, so this is only for a run that nobody compares with another."""
 
     def __post_init__(self) -> None:
         bounds = {

@@ -277,6 +277,7 @@ class ProgramKind:
                 allows_large=self.allows_large(core.program),
                 bills_crashes_by_use=guest.bills_crashes_by_use,
                 engine=SECOND_ENGINE if core.program.needs_second_engine else FIRST_ENGINE,
+                returns_files_at_limit=bool(core.segment) and core.proof.is_single_run,
             ),
             dependencies=tuple(dependencies),
             workspace=guest.workspace,

@@ -132,6 +132,7 @@ def _with_edition_starter(command: JailCommand, task: Task, edition: Edition, st
         | _files_for_inputs(task, is_on_disk=bool(disk_folder))
         | {IMAGE: starter_image},
         disk_folder=disk_folder,
+        moved_folder=settings.folder,
         # Projects often contain earlier results. Return a rewritten file even if it is unchanged, to show what has run.
         returns_rewritten=True,
         is_observed=task.is_observed,

@@ -95,6 +95,8 @@ class JailCommand(msgspec.Struct, frozen=True, kw_only=True):
     """The directory for large results, if the writable tree should be stored there. This needs the shim."""
     is_observed: bool = False
     """Whether the execution reports which files the command read. This needs the shim."""
+    moved_folder: str = ""
+    """The path to which a script's starter moves the files of `folder` until the script ends."""
     vote_on: tuple[str, ...] = ()
     """The job's patterns. The execution reports those that name something which was left out of the result."""
     carried: tuple[str, ...] | None = None

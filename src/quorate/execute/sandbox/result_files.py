@@ -31,14 +31,16 @@ class FilesLeft(NamedTuple):
     missing: tuple[str, ...] = ()
 
 
-def collect_files(command: JailCommand, printed_bytes: int, result_folder: int | None = None) -> FilesLeft | None:
+def collect_files(
+    command: JailCommand, printed_bytes: int, result_folder: int | None = None, *, is_stopped: bool = False
+) -> FilesLeft | None:
     """Return the files that the run created or changed, or None if they are too many or too large.
 
     `printed_bytes` of standard output count towards the limit. Large files go to the directory descriptor
     `result_folder`. Raises WorldError if the disk is full, or ReserveReached. The result also names the entries that
-    were left out, such as links and pipes.
+    were left out, such as links and pipes. `is_stopped` says that the run was killed at a limit.
     """
-    work = scratch.place(command.folder)
+    work = _find_stopped_folder(command) if is_stopped else scratch.place(command.folder)
     if work.is_symlink() or not work.is_dir():  # a link would lead this process to the provider's own files
         return FilesLeft(files=(), left_out=["."], missing=tuple(sorted(_list_segment_inputs(command))))
     sources, left_out = _find_results(command, work)
@@ -60,6 +62,14 @@ def collect_files(command: JailCommand, printed_bytes: int, result_folder: int |
     if files_bytes(files) > room_bytes:
         return None
     return FilesLeft(tuple(sorted(files, key=lambda file: file.path)), left_out, tuple(sorted(missing)))
+
+
+def _find_stopped_folder(command: JailCommand) -> Path:
+    """Return where the files of a killed run are. A script's starter had no chance to move them back."""
+    moved = scratch.TREE.resolve() / command.moved_folder.lstrip("/")
+    # The job chose this path. A link or `..` in it would lead this process to the provider's own files.
+    is_usable = command.moved_folder.strip("/") and os.path.realpath(moved) == str(moved) and os.path.isdir(moved)
+    return moved if is_usable else scratch.place(command.folder)
 
 
 def match_left_out(left_out: Sequence[str], vote_on: tuple[str, ...]) -> tuple[list[str], tuple[str, ...]]:

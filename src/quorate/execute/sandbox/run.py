@@ -54,6 +54,7 @@ NO_SPACE = re.compile(rb"(?m)^OSError: \[Errno 28\] .*\n\Z")
 TOO_MANY_PROCESSES = b"quorate: the program wanted more than %d processes and threads; start fewer at once, in a pool\n"
 TOO_MANY_FILES = b"quorate: the program made more than %d files and folders; remove some, or write larger ones\n"
 TOO_MUCH_PRINTED = b"quorate: the program printed more than 64 MiB; write large results to a file\n"
+STOPPED_AT_LIMIT = b"quorate: the program was stopped at the limit of its %s; its files may be half written\n"
 READ_ONLY = re.compile(rb"(?i)read-only file system|readonly database")
 UNCHANGEABLE_INPUT = (
     b"quorate: a large input cannot be changed in place by a static program, or if it exceeds the output limit or a "
@@ -119,6 +120,7 @@ def run(order: RunCommand, report: Callable[[JailProgress], None], descriptors: 
     This runs in the supervisor process. `report` receives progress. `descriptors` are the file descriptors for large
     inputs and results that came with the request.
     """
+    began_s = time.monotonic()
     received = iter(descriptors)
     handles = JailHandles(*(None if handle is None else next(received) for handle in order.handles))
     order = msgspec.structs.replace(order, handles=handles)
@@ -132,7 +134,7 @@ def run(order: RunCommand, report: Callable[[JailProgress], None], descriptors: 
     if order.command.needs_disk and not scratch.is_on_disk():
         return Execution(status=RunStatus.SCRATCH_LIMIT)
     observer = Observer(order.command) if order.command.is_observed else None
-    jail = _Jail(order)
+    jail = _Jail(order, began_s)
     jail.watch(report, observer)
     jail.end()
     observation = observer.finish() if observer else None
@@ -201,10 +203,13 @@ class CapturedStream:
 class _Jail:
     """A running bubblewrap or tracer process, with its output streams and its resource usage."""
 
-    def __init__(self, order: RunCommand) -> None:
-        """Start the requested command, and open its output streams. Raises UnsupportedMachine."""
+    def __init__(self, order: RunCommand, began_s: float) -> None:
+        """Start the requested command, and open its output streams. Its time counts from the monotonic time `began_s`.
+        Raises UnsupportedMachine."""
         self._command = order.command
         self._limits = order.command.limits
+        self._deadline_s = began_s + self._limits.run_ms / 1000
+        self._is_late = False
         self._bubblewrap = order.backend.program
         self._handles = order.handles
         self._printed_bytes_max = min(self._limits.output_bytes, OUTPUT_BYTES_MAX)
@@ -256,6 +261,9 @@ class _Jail:
                 self._read(stream)
             if not ended and self._status not in self._streams.values():  # that pipe closes only when the tracer exits
                 self._process.wait()
+            # Other runs are killed together with their supervisor, because nothing of them is collected.
+            if self._limits.returns_files_at_limit and time.monotonic() >= self._deadline_s:
+                self._is_late = self._process.poll() is None
             if time.monotonic() >= poll_at:
                 self.usage.poll()
                 if observer:
@@ -306,19 +314,22 @@ class _Jail:
         """Return the status, the output and the result files of a sandboxed command that has ended.
 
         A run that exceeded a limit returns no output. Each provider stops it at a different moment, and they must still
-        agree.
+        agree. The exception is `Limits.returns_files_at_limit`.
         """
         self._require_free_space()
         if limit := self._find_disk_limit():  # first, because a failed write can cause any other ending
             return Execution(status=limit)
         if refused := self._detect_exhausted_resource():
             return refused
-        if limit := self._find_exceeded_limit():
+        limit = self._find_exceeded_limit()
+        if limit and not (limit is RunStatus.OUT_OF_FUEL and self._limits.returns_files_at_limit):
             is_printed = limit is RunStatus.OUTPUT_LIMIT and self._limits.output_bytes > OUTPUT_BYTES_MAX
             return Execution(status=limit, log=TOO_MUCH_PRINTED if is_printed else b"")
-        code = self._read_exit_code()
+        code = 0 if limit else self._read_exit_code()
         try:
-            collected = result_files.collect_files(self._command, self._output.size, self._handles.results)
+            collected = result_files.collect_files(
+                self._command, self._output.size, self._handles.results, is_stopped=bool(limit)
+            )
         except ReserveReached:
             return Execution(status=RunStatus.SCRATCH_LIMIT)
         if collected is None:
@@ -334,15 +345,22 @@ class _Jail:
             self._log.add(INCOMPLETE_REMARK + f"{some(named)}\n".encode())
         if self._command.has_writable_root:
             self._remark_on_stray_files()
+        if limit:
+            self._remark_on_limit()
         return Execution(
-            status=RunStatus.NONZERO_EXIT if code else RunStatus.SUCCESS,
+            status=limit or (RunStatus.NONZERO_EXIT if code else RunStatus.SUCCESS),
             exit_code=code,
             output=bytes(self._output.kept),
             log=bytes(self._log.kept),
             files=collected.files,
-            removed=collected.missing,
+            removed=() if limit else collected.missing,  # a starter may only have moved them
             incomplete_patterns=incomplete_patterns,
         )
+
+    def _remark_on_limit(self) -> None:
+        if self._log.kept and not self._log.kept.endswith(b"\n"):
+            self._log.add(b"\n")
+        self._log.add(STOPPED_AT_LIMIT % (b"time" if self._is_late else b"processor time"))
 
     def _remark_on_left_out(self, paths: Sequence[str]) -> None:
         command = self._command
@@ -433,7 +451,10 @@ class _Jail:
             return RunStatus.CPU_SHARE
         if self._output.size > self._printed_bytes_max:
             return RunStatus.OUTPUT_LIMIT
-        return RunStatus.OUT_OF_FUEL if self.usage.cpu_ms * FUEL_PER_CPU_MS > self._limits.fuel else None
+        # `wall_clock` is no vote, so nothing would be delivered. Either way, only the used processor time is billed.
+        if self._is_late or self.usage.cpu_ms * FUEL_PER_CPU_MS > self._limits.fuel:
+            return RunStatus.OUT_OF_FUEL
+        return None
 
     def _read(self, stream: int) -> None:
         """Capture the available output from the file descriptor `stream`, and stop watching it at end of file."""

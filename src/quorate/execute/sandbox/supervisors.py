@@ -28,6 +28,8 @@ from quorate.model.runs.trap import RunStatus
 
 COMMAND = (*PYTHON, "-X", "utf8", "-m", "quorate.execute.jail_supervisor")
 EXIT_TIMEOUT_S = 5.0
+COLLECT_MS = 600_000
+"""The time for collecting the files of a run that its supervisor has stopped at the time limit."""
 
 Expected = TypeVar("Expected", bound=frames.Frame)
 ProgressHandler = Callable[[messages.JailProgress], None]
@@ -122,8 +124,9 @@ class JailSupervisors:
         # An image's base directory holds untrusted files, so bubblewrap must not be taken from there.
         backend = JailBackend("") if self.is_traced else find_backend(None if command.image else base)
         order = messages.RunCommand(command, backend, self._cpu_per_mille, handles)
+        timeout_ms = command.limits.run_ms + (COLLECT_MS if command.limits.returns_files_at_limit else 0)
         try:
-            async with asyncio.timeout(command.limits.run_ms / 1000):
+            async with asyncio.timeout(timeout_ms / 1000):
                 return (await self.ask(base, order, messages.CommandEnded, on_news, group)).execution
         except TimeoutError:
             return Execution(status=RunStatus.CPU_SHARE if was_held else RunStatus.WALL_CLOCK)

@@ -72,7 +72,7 @@ def digest_commands(program, lock):
         values["limits"] = msgspec.structs.asdict(command.limits)
         for name in ("bills_crashes_by_use", "engine"):  # only the WebAssembly engine reads them
             del values["limits"][name]
-        for name in ("scratch_bytes", "reserve_bytes"):  # a job of an earlier release cannot set them
+        for name in ("scratch_bytes", "reserve_bytes", "returns_files_at_limit"):  # no earlier job can set them
             assert values["limits"].pop(name) == 0
         facts.append([files, *values.values()])
     return hashlib.sha256(msgspec.msgpack.encode(facts)).hexdigest()[:16]

@@ -6,6 +6,7 @@ segment of a chain also returns the unchanged files of earlier segments, and nam
 
 from __future__ import annotations
 
+import ast
 from collections.abc import Iterator
 
 from quorate.execute.engine import Task
@@ -13,17 +14,19 @@ from quorate.execute.wasm.wasi.inodes import FileInode, FolderInode, Inode, Link
 from quorate.execute.wasm.wasi.meter import GuestStopped
 from quorate.execute.wasm.wasi.tree import FileTree
 from quorate.model.runs.trap import RunStatus
-from quorate.model.runs.workspace import FILES_MAX, PATH_BYTES_MAX, RunFile, path_problem
+from quorate.model.runs.workspace import FILES_MAX, PACKAGES, PATH_BYTES_MAX, RunFile, path_problem
 
 
-def changed_files(tree: FileTree, task: Task, printed_bytes: int) -> tuple[tuple[RunFile, ...], str]:
+def changed_files(
+    tree: FileTree, task: Task, printed_bytes: int, top: FolderInode | None = None
+) -> tuple[tuple[RunFile, ...], str]:
     """Return the files that are new or changed, sorted by path, and a log line about omitted links. Read-only (`fixed`)
-    files never count. Raises GuestStopped above a limit."""
+    files never count. `top` is the working directory, if that is not the root. Raises GuestStopped above a limit."""
     carried = set(task.workspace.segment.carried if task.workspace.segment else ())
     sent = {file.path: file.content for file in task.workspace.files if file.path not in carried}
     found: dict[str, FileInode] = {}
     link = ""
-    for path, inode in _leaves(tree):
+    for path, inode in _leaves(tree, top):
         if isinstance(inode, LinkInode):
             link = link or path
         elif isinstance(inode, FileInode) and not inode.fixed and not _has_content(inode, sent.get(path)):
@@ -57,9 +60,26 @@ def list_missing_inputs(tree: FileTree, task: Task) -> tuple[str, ...]:
     return tuple(sorted(missing))
 
 
-def _leaves(tree: FileTree) -> Iterator[tuple[str, Inode]]:
+def find_moved_folder(tree: FileTree, task: Task) -> FolderInode | None:
+    """Return the directory to which a script's starter has moved the job's files, or None.
+
+    The starter moves them back when the script ends, but not if the fuel runs out. Its last line has its settings.
+    """
+    starter = next((file.content for file in task.workspace.files if file.path == f"{PACKAGES}start.py"), b"")
+    try:
+        settings = ast.literal_eval(starter.rpartition(b"\n")[2].partition(b".start")[2].decode())
+        names = [name.encode() for name in settings["folder"].split("/") if name]
+    except (AttributeError, LookupError, MemoryError, RecursionError, SyntaxError, TypeError, ValueError):
+        return None
+    inode: Inode | None = tree.root
+    for name in names:
+        inode = inode.entries.get(name) if isinstance(inode, FolderInode) else None
+    return inode if isinstance(inode, FolderInode) else None
+
+
+def _leaves(tree: FileTree, top: FolderInode | None = None) -> Iterator[tuple[str, Inode]]:
     """Yield all entries except directories. An overlong path is shortened, but stays over the limit."""
-    pending = [("", name, inode) for name, inode in tree.listed(tree.root)]
+    pending = [("", name, inode) for name, inode in tree.listed(tree.root if top is None else top)]
     while pending:
         above, name, inode = pending.pop()
         path = above + name.decode()

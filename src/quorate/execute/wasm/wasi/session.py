@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 from quorate.execute.engine import FUEL_MAX, RunEnd, Task
 from quorate.execute.wasm.wasi.abi import CallRefused, Errno
-from quorate.execute.wasm.wasi.changed_files import changed_files, list_missing_inputs
+from quorate.execute.wasm.wasi.changed_files import changed_files, find_moved_folder, list_missing_inputs
 from quorate.execute.wasm.wasi.checkpoints import SaveTaker
 from quorate.execute.wasm.wasi.descriptors import OpenFiles
 from quorate.execute.wasm.wasi.file_content import Mount
@@ -82,14 +82,17 @@ class WasiSession:
 
     def finish(self, ended: RunEnd) -> RunEnd:
         """Add the output, log and files to the engine's result. `self.ending` takes precedence, because the engine then
-        saw only that the fuel ran out. After a trap no files are returned, as they may be half written."""
+        saw only that the fuel ran out. After a trap no files are returned, as they may be half written, unless
+        `Limits.returns_files_at_limit` asks for them."""
         ended = self.ending or ended
         status, exit_code, streams = ended.status, ended.exit_code, self.streams
         files: tuple[RunFile, ...] = ()
         removed: tuple[str, ...] = ()
         remark = ""
         segment = self.task.workspace.segment
-        if (self.tree.changed or segment) and status in (RunStatus.SUCCESS, RunStatus.NONZERO_EXIT):
+        if status is RunStatus.OUT_OF_FUEL and self.task.limits.returns_files_at_limit:
+            files = self._collect_at_limit()
+        elif (self.tree.changed or segment) and status in (RunStatus.SUCCESS, RunStatus.NONZERO_EXIT):
             try:
                 missing = self._list_missing_inputs() if segment else ()
                 files, remark = changed_files(self.tree, self.task, len(streams.output))
@@ -106,6 +109,16 @@ class WasiSession:
         self.descriptors.forget()
         output = b"" if status in FAILURES or status is RunStatus.OUTPUT_LIMIT else bytes(streams.output)
         return RunEnd(status, ended.fuel_used, output, bytes(streams.log), exit_code, files=files, removed=removed)
+
+    def _collect_at_limit(self) -> tuple[RunFile, ...]:
+        """Return the files of a run whose fuel has run out, or none if a result cannot have them."""
+        self.meter.fuel_left = FUEL_MAX  # as in `_list_missing_inputs`
+        try:
+            top = find_moved_folder(self.tree, self.task)
+            return changed_files(self.tree, self.task, len(self.streams.output), top)[0]
+        except GuestStopped as stop:  # The status must stay the one that a jury would find.
+            self.hint = stop.reason
+            return ()
 
     def _list_missing_inputs(self) -> tuple[str, ...]:
         self.meter.fuel_left = FUEL_MAX  # The run's fuel is settled, but an unused tree charges for being filled.
