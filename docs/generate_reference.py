@@ -56,6 +56,7 @@ DEEP_PATHS = {
     "quorate.policy.read": "read_policy",
     "quorate.policy.rules": "decide",
     "quorate.products.models.client.terms": "Terms",
+    "quorate.receipt.chain": "ChainCheck verify_chain",
     "quorate.receipt.evm": "contract_source",
     "quorate.receipt.verify": "to_json",
 }
@@ -67,7 +68,7 @@ PYTHON_PAGES = {
     "builder": ("Building a job", "Job Builder ResourceLimits Demands Policy Draft"),
     "results": (
         "Results and receipts",
-        "Result Unchecked JobView Quote Receipt verify_chain ChainCheck verify_evidence",
+        "Result Unchecked JobView Quote Receipt verify_evidence",
     ),
     "models": ("Models", "Models Answer Split"),
     "services": ("Services", "Services"),
@@ -89,6 +90,7 @@ PACKAGE_PAGES = {
     "quorate.client.services.packing": "services",
     "quorate.client.services.wishes": "services",
     "quorate.products.models.client.terms": "models",
+    "quorate.receipt.chain": "results",
 }
 RETURNED_CLASSES = {
     "Access": "quorate.client.teams.access",
@@ -96,7 +98,6 @@ RETURNED_CLASSES = {
     "Audits": "quorate.products.clauses.client.audits",
     "Builder": "quorate.client.drafting.builder",
     "BundleCheck": "quorate.bundle.verify",
-    "ChainCheck": "quorate.receipt.chain",
     "Channels": "quorate.client.payments.channels",
     "Clauses": "quorate.products.clauses.client.clauses",
     "FunctionCalls": "quorate.client.functions.call_batch",

@@ -32,7 +32,6 @@ if TYPE_CHECKING:
     from quorate.model.outcome import Receipt
     from quorate.model.responses.views import JobView, Quote
     from quorate.publishing.public import make_bundle, rerun_bundle, verify_bundle
-    from quorate.receipt.chain import verify_chain
 
 __all__ = [
     "Client",
@@ -63,7 +62,6 @@ __all__ = [
     "saved",
     "stopping",
     "verify_bundle",
-    "verify_chain",
     "verify_evidence",
 ]
 
@@ -96,7 +94,6 @@ _PLACES = {
     "saved": "quorate.guest",
     "stopping": "quorate.guest",
     "verify_bundle": "quorate.publishing.public",
-    "verify_chain": "quorate.receipt.chain",
     "verify_evidence": "quorate.client.checks.enclave_reports",
 }
 _CLASSES = {"Job": "NewJob", "Policy": "FirstDemands"}

@@ -106,7 +106,7 @@ def verify_chain(receipt: str | os.PathLike[str], *, network_id: str = "") -> Ch
         UserError: The file cannot be read, the id is mistyped, or the receipt needs a newer release.
 
     Example:
-        report = quorate.verify_chain("receipt.json", network_id=network)
+        report = verify_chain("receipt.json", network_id=network)
         print(report.line)
     """
     network = digest_named(network_id.strip().lower(), "network_id") if network_id else None

@@ -14,11 +14,11 @@ from tests.support.programs.native import native_visible
 from tests.support.programs.scripts import write
 from tests.support.terminal import cli_for
 
-import quorate
 from quorate import errors
 from quorate.api.error_codes import exit_code
 from quorate.client.batches.records import find_batch, list_batches
 from quorate.client.chains import local_chains
+from quorate.receipt.chain import verify_chain
 
 pytestmark = pytest.mark.slow
 
@@ -91,7 +91,7 @@ def test_a_chain_outlives_its_feeder_and_the_users_files_and_pays_each_segment_o
     jobs = client.list(100, text="outlives")
     assert (len(jobs), sum(view.paid_micro for view in jobs)) == (4, result["paid_micro"])
     typed(f"receipt {name}")
-    report = quorate.verify_chain("receipt.json", network_id=client.parties.network.hex())
+    report = verify_chain("receipt.json", network_id=client.parties.network.hex())
     assert (report.outcome, len(report.jobs), report.finished) == ("valid", 4, True)
 
 

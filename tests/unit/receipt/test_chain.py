@@ -13,7 +13,6 @@ from msgspec.structs import replace
 from tests.support.job_town import Play, Town
 from tests.support.values import TRUST, quorum
 
-import quorate
 from quorate.bundle import command as reader
 from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.proofs.verify import ProofDemands
@@ -24,7 +23,7 @@ from quorate.model.claim import ClaimBody, SegmentLink
 from quorate.model.outcome import Receipt
 from quorate.model.units import NodeId
 from quorate.receipt import chain
-from quorate.receipt.chain import ChainCheck, check_chain, encode_chain
+from quorate.receipt.chain import ChainCheck, check_chain, encode_chain, verify_chain
 from quorate.receipt.verify import check, to_json
 
 pytestmark = pytest.mark.slow
@@ -69,11 +68,11 @@ def judge(town: Town, receipts: Sequence[Receipt]) -> ChainCheck:
 
 
 def test_a_whole_chain_is_valid_only_for_the_trusted_network(town: Town, file: Path) -> None:
-    report = quorate.verify_chain(file, network_id=town.network.hex())
+    report = verify_chain(file, network_id=town.network.hex())
     assert report.line == "valid: 3 linked segment(s), of which the last ended with success; providers agreed on each"
     assert (bool(report), report.finished, report.unchecked_from, len(report.jobs)) == (True, True, 0, 3)
-    assert quorate.verify_chain(file).outcome == "unauthenticated"
-    assert quorate.verify_chain(file, network_id="00" * 32).line.startswith("INVALID: segment 1: step 1, network: ")
+    assert verify_chain(file).outcome == "unauthenticated"
+    assert verify_chain(file, network_id="00" * 32).line.startswith("INVALID: segment 1: step 1, network: ")
 
 
 @pytest.mark.parametrize(
@@ -167,4 +166,4 @@ def test_options_for_other_files_are_refused(file: Path, capsys: pytest.CaptureF
 def test_the_receipt_of_one_segment_says_so(town: Town, segments: list[Receipt], tmp_path: Path) -> None:
     assert check(segments[2], network=town.network).line.endswith("; this receipt covers only segment 3 of a chain")
     (tmp_path / "one.json").write_bytes(to_json(segments[2]))
-    assert quorate.verify_chain(tmp_path / "one.json").outcome == "invalid"
+    assert verify_chain(tmp_path / "one.json").outcome == "invalid"
