@@ -32,7 +32,7 @@ HEADLINES = ("first_rerun", "bundles", "native", "run_prompt", "whole_path", "du
 """The README shows the first row of each."""
 ANALYSIS_PREFIXES = ("bundles", "clusters", "compilers", "first_", "leak", "numba_", "project_", "sandboxes", "verify_")
 PRODUCT_PREFIXES = ("contract_", "models", "proof_", "service_", "shares", "static_sites", "table_")
-DATA_PREFIXES = ("container_", "data_", "large_", "long_link")
+DATA_PREFIXES = ("container_", "data_", "large_", "long_link", "segment_pause")
 SCALE_PREFIXES = ("scale", "tournament")
 PAGES = {
     "ANALYSES.md": ANALYSIS_PREFIXES,
