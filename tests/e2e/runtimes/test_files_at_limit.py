@@ -18,6 +18,7 @@ from quorate.client.draft import Draft
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.drafting.segment_drafts import draft_first_segment
 from quorate.client.local.local_run import build_task, run_here
+from quorate.client.local.run_errors import error_of
 from quorate.errors import RunTimeout
 from quorate.execute.engine import Limits
 from quorate.execute.sandbox import result_files, scratch
@@ -72,6 +73,7 @@ def test_a_container_returns_its_files_at_the_time_limit() -> None:
     ran = run_here(as_segment(draft))
     assert (ran.elements[0].status, dict(ran.elements[0].files)) == ("out_of_fuel", {"state": b"7"})
     assert ran.logs[0].startswith(b"wait\nquorate: the program was stopped at the limit of its time; ")
+    assert "reached its time limit; fix: pass --run-seconds 10" in str(error_of(draft, ran.elements, ran.logs[0]))
     with pytest.raises(RunTimeout):
         run(draft)
 

@@ -11,7 +11,7 @@ from quorate.client.formatting.units import printable, short, size
 from quorate.files.file_formatting import some
 from quorate.model.job_parts.media_types import is_of_media
 from quorate.model.program import CONTAINER_KINDS, NATIVE
-from quorate.model.runs.output import INCOMPLETE_REMARK, STRAY_REMARK
+from quorate.model.runs.output import INCOMPLETE_REMARK, LIMIT_REMARK, STRAY_REMARK
 from quorate.model.runs.trap import NO_MATCH
 from quorate.model.runs.workspace import FILES_MAX, RESERVED_NAMES
 from quorate.model.units import DAY_MS, HOUR_MS, KIB, MIB
@@ -133,6 +133,8 @@ def program_error(
     if name:
         ended += f", which stands for the signal {name}"
     message, fix = limit_reached(view, caps, outcome, is_native) or _from_log(f"ended with {ended}", log, is_native)
+    if outcome == "out_of_fuel" and log.endswith(LIMIT_REMARK % b"time"):  # a segment has this status at both limits
+        message, fix = "reached its time limit", more_time(view)
     fix = fix or usual_fix
     if getattr(view, "votes_on_files", False) and log.strip():  # the reason and the fix may quote the log
         message += " (its log is one provider's, and unchecked)"

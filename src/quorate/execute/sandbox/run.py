@@ -35,7 +35,7 @@ from quorate.execute.sandbox.usage import JailUsage, TracedUsage, count_started_
 from quorate.files.file_formatting import some
 from quorate.model.claim import FUEL_PER_CPU_MS
 from quorate.model.runs.live_log import PROGRESS_MAX, TAIL_BYTES
-from quorate.model.runs.output import INCOMPLETE_REMARK
+from quorate.model.runs.output import INCOMPLETE_REMARK, LIMIT_REMARK
 from quorate.model.runs.trap import RunStatus
 
 POLL_S = 0.05
@@ -54,7 +54,6 @@ NO_SPACE = re.compile(rb"(?m)^OSError: \[Errno 28\] .*\n\Z")
 TOO_MANY_PROCESSES = b"quorate: the program wanted more than %d processes and threads; start fewer at once, in a pool\n"
 TOO_MANY_FILES = b"quorate: the program made more than %d files and folders; remove some, or write larger ones\n"
 TOO_MUCH_PRINTED = b"quorate: the program printed more than 64 MiB; write large results to a file\n"
-STOPPED_AT_LIMIT = b"quorate: the program was stopped at the limit of its %s; its files may be half written\n"
 READ_ONLY = re.compile(rb"(?i)read-only file system|readonly database")
 UNCHANGEABLE_INPUT = (
     b"quorate: a large input cannot be changed in place by a static program, or if it exceeds the output limit or a "
@@ -360,7 +359,7 @@ class _Jail:
     def _remark_on_limit(self) -> None:
         if self._log.kept and not self._log.kept.endswith(b"\n"):
             self._log.add(b"\n")
-        self._log.add(STOPPED_AT_LIMIT % (b"time" if self._is_late else b"processor time"))
+        self._log.add(LIMIT_REMARK % (b"time" if self._is_late else b"processor time"))
 
     def _remark_on_left_out(self, paths: Sequence[str]) -> None:
         command = self._command

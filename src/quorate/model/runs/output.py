@@ -17,6 +17,8 @@ STRAY_REMARK = b"not returned, because only the working directory is: "
 """Begins the last line of a container's log if the run has written files outside its working directory."""
 INCOMPLETE_REMARK = b"named by --vote-on, but left out: "
 """Begins a line of the unchecked log if a pattern names something that a result cannot contain, such as a link."""
+LIMIT_REMARK = b"quorate: the program was stopped at the limit of its %s; its files may be half written\n"
+"""The last line of a sandbox's log if a segment returns its files at the limit of its time or its processor time."""
 ExitCode = Annotated[int, msgspec.Meta(ge=-(1 << 31), lt=1 << 32)]
 """The exit code of a guest: any 32 bits, read as a signed or unsigned number."""
 RemovedPaths = Annotated[tuple[FilePath, ...], msgspec.Meta(max_length=FILES_MAX + DATA_FILES_MAX)]
