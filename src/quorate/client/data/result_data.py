@@ -69,7 +69,6 @@ async def _wait_for_chunks(api: ApiClient, job: str) -> ResultData:
 async def _verify_content(api: ApiClient, job: str, data: DataSet, large: tuple[LargeFile, ...]) -> None:
     """Read all chunks, and compare them with the voted files. Every member has the key, so a single one could have
     sealed other content."""
-    cipher = DataCipher(data.key, data.size_bytes)
     unread = memoryview(b"")
     number = 0
     for file in large:
@@ -77,10 +76,7 @@ async def _verify_content(api: ApiClient, job: str, data: DataSet, large: tuple[
         left_bytes = file.size_bytes
         while left_bytes:
             if not unread:
-                sealed = await api.ask(result_chunk, ResultChunk(job, number))
-                if blob_digest(sealed) != data.chunks[number]:
-                    raise _mismatch_error(job)
-                unread = memoryview(b"".join(cipher.blocks_of(number, sealed)))
+                unread = memoryview(await _read_listed_chunk(api, job, data, number))
                 number += 1
             part = unread[:left_bytes]
             hashed.update(part)
@@ -88,6 +84,14 @@ async def _verify_content(api: ApiClient, job: str, data: DataSet, large: tuple[
             unread = unread[len(part) :]
         if hashed.digest() != file.sha256:
             raise _mismatch_error(job)
+
+
+async def _read_listed_chunk(api: ApiClient, job: str, data: DataSet, number: int) -> bytes:
+    """Return the plaintext of a chunk, which must be the one that `data` lists."""
+    sealed = await api.ask(result_chunk, ResultChunk(job, number))
+    if blob_digest(sealed) != data.chunks[number]:
+        raise _mismatch_error(job)
+    return b"".join(DataCipher(data.key, data.size_bytes).blocks_of(number, sealed))
 
 
 def _mismatch_error(job: str) -> BadCommitment:
