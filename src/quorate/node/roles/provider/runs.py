@@ -187,10 +187,7 @@ class Runs:
             if kind.has_wheels and self.wheels:
                 self._notify(key, lease.Lingering())
                 held.push_async_exit(await self.wheels.fetch(key, state.node, modules, is_wanted))
-            if job.core.scratch_bytes:  # the run also needs a decrypted copy of its data sets
-                await self._node.data.make_room(job.core.scratch_bytes + job.core.data_stored_bytes, job.core.data)
-            if job.core.data or guest.workspace.data:
-                guest = await self._with_data(state, guest, is_wanted, held)
+            guest = await self._with_data(state, guest, is_wanted, held)
         except (DataUnavailable, WheelsUnavailable) as error:
             return Ended(lease.Unopenable(str(error)))
         except (BadSeal, BadCommitment, MalformedBytes) as error:
@@ -293,7 +290,12 @@ class Runs:
     async def _with_data(
         self, state: LeaseState, guest: Guest, is_wanted: Callable[[], bool], held: AsyncExitStack
     ) -> Guest:
-        """Fetch the guest's data sets. This cannot happen earlier, as only the decrypted input has their addresses."""
+        """Make room for the run's files, and fetch its data sets. Only the decrypted input has their addresses."""
+        core = state.job.core
+        if core.scratch_bytes:  # the run also needs a decrypted copy of its data sets
+            await self._node.data.make_room(core.scratch_bytes + core.data_stored_bytes, core.data)
+        if not (core.data or guest.workspace.data):
+            return guest
         key = state.agreement_id
         cap = bandwidth_of(state.job.core.resources.bandwidth_bytes_per_s)
         sets = tuple(
