@@ -83,7 +83,7 @@ OPTIONS = shlex.split(
     bandwidth-kib=64 gpu-units=1 region=eu label=purpose=audit no-ray match-seconds=20 transfer-seconds=1000
     verify-seconds=20 prove-seconds=20 budget=5000000 buy=now buy=auction buy=stoppable price=1000 bid-seconds=5 batch=2
     from=+1h until=+2h machines=2 resume=abcdef12 dependency=tool.wat entry=_start profile=command tier=light
-    wasm=tool.wat arg=a=1 private wait-seconds=600 share-private-image vote-on=out
+    wasm=tool.wat arg=a=1 private wait-seconds=600 share-private-image vote-on=out checkpoint-exit-code=85
     """
 )
 FURTHER_OPTIONS = {
@@ -167,6 +167,7 @@ def stopping_before_jobs(folder: Path) -> Iterator[None]:
         for name in (
             "quorate.cli.terminal.foreground.run",
             "quorate.cli.jobs.each_run.open_results",
+            "quorate.cli.jobs.chain_commands.pack_for_this_machine",
             "quorate.client.local.local_run.pack_for_this_machine",
         ):
             patch.setattr(name, _stop)

@@ -249,7 +249,7 @@ async def read_voted_run(client: Client, job: str, draft: LargeFolderDraft) -> V
     original = await client.team.open_job(view.job, require_bundle_terms)
     if original.core.segment:
         message = f"a bundle records one whole run, but this job is segment {original.core.segment} of a chain"
-        raise InvalidField(message, field="job", fix="run the job again without --checkpoint-exit-code")
+        raise InvalidField(message, field="job", fix="save the chain's receipt with quorate receipt ID")
     found = await client.result(view.job)
     (result,) = found.elements()
     if found.earlier or not result.ok:

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 from tests.e2e.jobs.test_batches import kill_feeder
 from tests.support.networks.network import QUICK_REFUNDS, Network, running, until
+from tests.support.programs.images import busybox_image, require_containers
 from tests.support.programs.native import native_visible
 from tests.support.programs.scripts import write
 from tests.support.terminal import cli_for
@@ -18,6 +19,7 @@ from quorate import errors
 from quorate.api.error_codes import exit_code
 from quorate.client.batches.records import find_batch, list_batches
 from quorate.client.chains import local_chains
+from quorate.node.deployment.configs import Switches
 from quorate.receipt.chain import verify_chain
 
 pytestmark = pytest.mark.slow
@@ -37,12 +39,19 @@ if step == 3 and len(sys.argv) > 2:
     os.remove(sys.argv[2])
 sys.exit(0 if step == last else 85)
 """
+GROW = """number=$(cat count 2> /dev/null || echo 0); echo $((number + 1)) > count; echo $number
+if [ $number = 0 ]; then head -c 68000000 /dev/zero > big; else echo more >> big; fi
+[ $number = 2 ] || exit 85
+"""
 CHAIN = "--checkpoint-exit-code 85 --runtime python-small"
 
 
 @pytest.fixture(scope="module")
 def network() -> Iterator[Network]:
-    with native_visible("python-small"), running(4, windows=QUICK_REFUNDS) as started:
+    with (
+        native_visible("python-small"),
+        running(4, windows=QUICK_REFUNDS, switches=Switches(containers=True)) as started,
+    ):
         yield started
 
 
@@ -115,6 +124,27 @@ def test_a_segment_that_changes_nothing_stops_the_chain(typed, place):
     write({"idle.py": "open('same.txt', 'w').write('same')\nraise SystemExit(85)\n"})
     failed = typed(f"run {place} {CHAIN} idle.py", errors.JobFailed)
     assert "in segment 2, the program exited with 85 without changing a file" in failed.err
+
+
+@pytest.mark.parametrize("place", ["--proof trust", "--here"])
+def test_a_large_state_passes_on_and_is_released_at_the_end(typed, client, place):
+    require_containers()
+    write({"grow.sh": GROW})
+    Path("tool.tar").write_bytes(busybox_image())
+    done = typed(f"run {place} --checkpoint-exit-code 85 --out out --container tool.tar -- sh grow.sh")
+    assert (done.out, Path("out/big").stat().st_size) == ("0\n1\n2\n", 68_000_010)
+    Path("out/big").unlink()
+    assert not [data for data in client.list_data() if data.name.startswith("chain-")]
+    assert not list(Path().glob(".cache/chains/*"))
+
+
+def test_the_errors_of_a_voted_chain_name_the_likely_cause(typed):
+    require_containers()
+    Path("tool.tar").write_bytes(busybox_image())
+    line = "run --checkpoint-exit-code 85 --vote-on out --container tool.tar -- sh -c '{}'"
+    assert "only the voted files (out) pass" in typed(line.format("echo 1 > other; exit 85"), errors.JobFailed).err
+    split = typed(line.format("cat /proc/sys/kernel/random/uuid > out"), errors.JobRejected)
+    assert split.err.count("by wall time cannot be voted on") == 2
 
 
 def test_each_file_has_its_own_chain_and_receipt(typed):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import shutil
 import sys
 import time
 from collections.abc import Sequence
@@ -179,6 +180,7 @@ class ChainCommand:
             if error and draft.segment > 1:
                 # Its files may be half written, and in the user's directory they would become a new chain's inputs.
                 folder = chain.folder / "failed"
+                shutil.rmtree(folder, ignore_errors=True)  # an earlier failure may have left other files
                 save_files(joined.element.files, folder)
                 steps.name_segment(error, draft.segment)
                 error.extend_fix(f"its files are in {folder}/, and the same command repeats that segment")

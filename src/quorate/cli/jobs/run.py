@@ -211,7 +211,9 @@ def _run_chain(
 
     def attempt(draft: Draft) -> int:
         reviewed = where._replace(review=partial(_review, draft, options, where))
-        command = chain_commands.ChainCommand(draft, words, options, results.force, output)
+        # The draft of a repeated attempt has only the rest of the budget.
+        left = dataclasses.replace(options, budget=options.budget and draft.budget_micro)
+        command = chain_commands.ChainCommand(draft, words, left, results.force, output)
         return command.run_here(reviewed, place) if Mode.HERE in mode else command.run_away(reviewed, allowance)
 
     with holding_notes():

@@ -36,6 +36,7 @@ from quorate.execute.kinds import kind_of
 from quorate.execute.own_files import OWN_FILES_PROTOCOL
 from quorate.home.config import home_folder
 from quorate.model.job import ARRAY_OUTPUT_BYTES_MAX, INPUT_BYTES_MAX
+from quorate.model.runs.output import LIMIT_REMARK
 from quorate.model.runs.trap import RunStatus
 from quorate.model.units import MIB, Digest, MicroCredits
 
@@ -318,7 +319,8 @@ class FileRuns(PartWindow[StartedFiles, OpenedRuns]):
         def explain(element: Element, log: bytes) -> errors.QuorateError | None:
             error = find_run_error(view, compute.genesis.caps.limits, (element,), log, started.draft.origin)
             has_bought_fuel = self._budget_micro is not None and "fuel" in started.draft.left_open
-            if error and element.status == RunStatus.OUT_OF_FUEL and has_bought_fuel:
+            is_late = log.endswith(LIMIT_REMARK % b"time")  # a segment has the same status at its time limit
+            if error and element.status == RunStatus.OUT_OF_FUEL and has_bought_fuel and not is_late:
                 error.fix = "run it again with a higher --budget"
             return error
 
