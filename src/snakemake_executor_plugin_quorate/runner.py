@@ -24,8 +24,8 @@ SHORTAGE_S_MAX = 600
 REDRAWS_MAX = 3
 DATA_SETS_MAX = 6  # a job has at most eight, and its image and its other large files may need one each
 WHAT_IS_SENT = (
-    "the providers of each job can read its command, its inputs, the files that its params or --quorate-files name, "
-    "the variables of `envvars:` and, for a script, the workflow's config"
+    "the providers of each job can read its command, its inputs, the files that its command, its params or "
+    "--quorate-files name, the variables of `envvars:` and, for a script, the workflow's config"
 )
 LOST_PROVIDERS = ("TransferTimeout", "VerifyTimeout", "JobRejected", "MatchTimeout")
 

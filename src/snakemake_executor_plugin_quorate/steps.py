@@ -141,7 +141,12 @@ def build_step(job: Any, settings: ExecutorSettings, unchecked_logs: Collection[
     step.added = {**command.files, f"{STEP_DIRECTORY}/command": command.text.encode()}
     paths = [path for top in job.input for path in _walk(str(top), takes_hidden=True)]
     paths += [path for top in settings.files for path in _walk(top, takes_hidden=False)]
-    paths += [path for path in _list_strings(list(job.params)) if _is_workflow_file(job, path)]
+    parameters = list(_list_strings(list(job.params)))
+    paths += [path for path in parameters if _is_workflow_file(job, path)]
+    # Few workflows declare their scripts as inputs. Hidden files may hold secrets, so a mention does not send them.
+    words = re.findall(r"[\w./+-]+", " ".join((command.text, *parameters)))
+    mentioned = sorted({word for word in words if _is_workflow_file(job, word)})
+    paths += [path for path in mentioned if not _is_hidden(job, path)]
     directories = [choose_tmpdir(job), *filter(os.path.isdir, paths), *map(os.path.dirname, (*job.output, *job.log))]
     links = dict(command.links)
     for path in filter(os.path.isfile, paths):
@@ -150,9 +155,8 @@ def build_step(job: Any, settings: ExecutorSettings, unchecked_logs: Collection[
             if not is_inside(path):
                 links[path] = place_in_job(path)
     step.script = "\n".join(_write_script(job, directories, links)) + "\n"
-    words = re.findall(r"[\w./+-]+", " ".join((command.text, *_list_strings(list(job.params)))))
     known = {*step.inputs.values(), *step.outputs, *step.logs}
-    step.unsent = sorted({os.path.relpath(word) for word in words if os.path.isfile(word) and is_inside(word)} - known)
+    step.unsent = sorted({os.path.relpath(path) for path in mentioned if is_inside(path)} - known)
     return step
 
 
@@ -174,10 +178,20 @@ def _list_strings(value: object) -> Iterator[str]:
 
 
 def _is_workflow_file(job: Any, path: str) -> bool:
-    """Return whether a parameter names a file of the workflow. Other files of this machine are sent only as inputs."""
+    """Return whether the path names a file of the workflow. Other files of this machine are sent only as inputs."""
+    return os.path.isfile(path) and bool(_list_workflow_paths(job, path))
+
+
+def _is_hidden(job: Any, path: str) -> bool:
+    return all("/." in f"/{name}" for name in _list_workflow_paths(job, path))
+
+
+def _list_workflow_paths(job: Any, path: str) -> list[str]:
+    """Return the path relative to each of the workflow's directories that contains it."""
     workflow = job.dag.workflow
     tops = (".", workflow.basedir, workflow.sourcecache.cache_path, workflow.sourcecache.runtime_cache_path)
-    return os.path.isfile(path) and any(os.path.abspath(path).startswith(f"{os.path.abspath(top)}/") for top in tops)
+    names = [os.path.relpath(path, top) for top in tops]
+    return [name for name in names if name.split("/")[0] != ".."]
 
 
 def _write_script(job: Any, directories: list[str], links: dict[str, str]) -> Iterator[str]:

@@ -126,6 +126,25 @@ def test_a_workflow_runs_with_a_vote_and_a_receipt_for_each_step(net: Network, f
     assert "Nothing to be done" in flow.run()
 
 
+def test_the_files_that_a_command_names_are_sent(flow: Workflow) -> None:
+    flow.write("scripts/join.sh", '#!/bin/bash\ncat "${1#*=}" "$2"\n')
+    (flow.folder / "scripts/join.sh").chmod(0o755)
+    for path in ("first.txt", "second.txt", "unnamed.txt", ".keys/token", "../outside.txt"):
+        flow.write(path, f"{path}\n")
+    flow.write(
+        "Snakefile",
+        """
+        rule join:
+            output: "joined.txt"
+            shell:
+                "scripts/join.sh --head=first.txt {workflow.basedir}/second.txt > {output}; "
+                "cat unnamed.* .keys/token ../outside.txt >> {output} || true"
+        """,
+    )
+    flow.run()
+    assert flow.read("joined.txt") == "first.txt\nsecond.txt\n"
+
+
 def test_a_python_script_needs_no_snakemake_in_its_image(flow: Workflow) -> None:
     library = Path(sysconfig.get_path("stdlib"))
     modules = [path for path in library.rglob("*.py") if not {"test", "site-packages", "idlelib"} & set(path.parts)]
@@ -158,7 +177,7 @@ def test_a_python_script_needs_no_snakemake_in_its_image(flow: Workflow) -> None
 
 
 def test_failures_are_explained_and_unchecked_files_are_named(flow: Workflow) -> None:
-    flow.write("extra.txt", "more\n")
+    flow.write(".extra.txt", "more\n")
     flow.write(
         "Snakefile",
         """
@@ -178,15 +197,15 @@ def test_failures_are_explained_and_unchecked_files_are_named(flow: Workflow) ->
         rule extra:
             output: "extra.out"
             retries: 1
-            shell: "cat extra.txt > {output}"
+            shell: "cat .extra.txt > {output}"
         """,
     )
     printed = flow.run("--keep-going", "--quorate-unchecked", "first", "--quorate-local", "middle", exit_code=1)
-    assert "pass --quorate-files extra.txt" in printed
+    assert "pass --quorate-files .extra.txt" in printed
     assert "No such file" in printed
     assert sorted(view.name for view in flow.list_jobs()) == ["extra", "extra", "first", "last"]
     assert not (flow.folder / "side").exists()
-    printed = flow.run("--quorate-local", "middle", "--quorate-files", "extra.txt")
+    printed = flow.run("--quorate-local", "middle", "--quorate-files", ".extra.txt")
     assert flow.read("extra.out") == "more\n"
     assert "follow from that: 'first.txt', 'last.txt', 'middle.txt'\n" in printed
 
