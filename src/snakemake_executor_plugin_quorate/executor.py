@@ -18,12 +18,12 @@ from snakemake_interface_executor_plugins.settings import SharedFSUsage
 import quorate
 from quorate import errors
 from snakemake_executor_plugin_quorate import results
-from snakemake_executor_plugin_quorate.commands import STEP_DIRECTORY, read_script
+from snakemake_executor_plugin_quorate.commands import read_script
 from snakemake_executor_plugin_quorate.records import Records
 from snakemake_executor_plugin_quorate.refusals import is_below, list_unchecked_logs, require_servable
 from snakemake_executor_plugin_quorate.runner import MICRO, Runner, locate_work
 from snakemake_executor_plugin_quorate.settings import ExecutorSettings
-from snakemake_executor_plugin_quorate.steps import Step, build_step, outline_step, place_in_job, stamp_file
+from snakemake_executor_plugin_quorate.steps import Step, build_step, locate_here, outline_step, place_in_job, stamp_file
 
 THREADS_MAX = 256
 NAMES_SHOWN = 8
@@ -186,7 +186,7 @@ class Executor(AbstractExecutor):
         """Stamp the large outputs, which Snakemake has now touched, and forget the step's job."""
         step, data_sets = self._saved.pop(job)
         for name, paths in data_sets.items():
-            self._runner.data.put(name, {path: stamp_file(path.removeprefix(f"{STEP_DIRECTORY}/")) for path in paths})
+            self._runner.data.put(name, {path: stamp_file(locate_here(path)) for path in paths})
         self._runner.jobs.remove(step.name)
         shutil.rmtree(locate_work(step), ignore_errors=True)
         self._remove_unneeded_data(job)
@@ -219,11 +219,11 @@ class Executor(AbstractExecutor):
         waiting = [job]
         while waiting:
             reader = waiting.pop()
-            paths = [*paths, *map(os.path.relpath, reader.input)]
+            paths = [*paths, *reader.input]
             producers = {one for one in self.dag.dependencies[reader] if one.is_local} - seen
             seen |= producers
             waiting += producers
-        return any(is_below(path, unchecked) for path in paths)
+        return any(is_below(os.path.relpath(path), unchecked) for path in paths)
 
     def _report_unchecked(self) -> None:
         unchecked = self._unchecked.copy()

@@ -53,10 +53,16 @@ def _list_obstacles(job: Any) -> Iterator[tuple[str, str]]:
     if len(job.output) > OUTPUTS_MAX:
         yield f"has more than {OUTPUTS_MAX} outputs", "declare their directory() instead"
     for path in (*job.output, *job.log):
-        if not is_inside(path) or os.path.relpath(path) == ".":
-            yield f"writes {path}, which is not below the working directory", "change that path"
+        if set(os.path.relpath(path).split("/")) <= {".", ".."}:
+            yield f"writes {path}, which contains the working directory", "change that path"
+    places: dict[str, str] = {}
+    for path in (*job.input, *job.output, *job.log):
+        # A job starts in /work, so ../name and ../../name are the same file there.
+        other = places.setdefault(os.path.normpath(os.path.join("/work", path)), path)
+        if os.path.abspath(other) != os.path.abspath(path):
+            yield f"has {other} and {path}, which are the same file in a job", "rename one of them"
     for path in job.output:
-        if PATTERN_CHARACTERS.intersection(os.path.relpath(path)):
+        if PATTERN_CHARACTERS.intersection(os.path.relpath(path) if is_inside(path) else os.path.abspath(path)):
             yield f"writes {path}, and a vote cannot name a path with one of *?[]{{}}\\", "rename the file"
         if is_flagged(path, "update"):
             yield f"updates {path} in place", ""

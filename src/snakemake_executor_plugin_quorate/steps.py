@@ -19,6 +19,8 @@ from snakemake_executor_plugin_quorate.settings import ExecutorSettings
 
 RESERVED_NAMES = ("dev", "resume", "tmp", "usr")
 """A job can neither receive nor return a directory with one of these names, so it gets a link in its place."""
+OUTSIDE_DIRECTORY = f"{STEP_DIRECTORY}/root"
+"""The directory of a job that holds the files from outside the working directory, by their absolute paths."""
 THREAD_VARIABLES = (
     *(f"{library}_NUM_THREADS" for library in ("OMP", "GOTO", "OPENBLAS", "MKL", "NUMEXPR")),
     "VECLIB_MAXIMUM_THREADS",
@@ -79,9 +81,16 @@ def stamp_file(path: str) -> list[int]:
 def place_in_job(path: str) -> str:
     """Return the path under which a local file is sent or returned."""
     if not is_inside(path):
-        return f"{STEP_DIRECTORY}/root{os.path.abspath(path).replace('=', '%3D')}"
+        return f"{OUTSIDE_DIRECTORY}{os.path.abspath(path).replace('=', '%3D')}"
     path = os.path.relpath(path)
     return f"{STEP_DIRECTORY}/{path}" if path.split("/")[0] in RESERVED_NAMES else path
+
+
+def locate_here(place: str) -> str:
+    """Return the local path of the file that a job has at this place."""
+    if place.startswith(f"{OUTSIDE_DIRECTORY}/"):
+        return place.removeprefix(OUTSIDE_DIRECTORY).replace("%3D", "=")
+    return place.removeprefix(f"{STEP_DIRECTORY}/")
 
 
 def outline_step(job: Any, settings: ExecutorSettings) -> Step:
@@ -149,6 +158,11 @@ def build_step(job: Any, settings: ExecutorSettings, unchecked_logs: Collection[
     paths += [path for path in mentioned if not _is_hidden(job, path)]
     directories = [choose_tmpdir(job), *filter(os.path.isdir, paths), *map(os.path.dirname, (*job.output, *job.log))]
     links = dict(command.links)
+    for path in (*job.output, *job.log):
+        if not is_inside(path):
+            directories.append(os.path.dirname(place_in_job(path)))
+            if os.path.relpath(path) in step.logs:  # through a link, a log is also returned if the command fails
+                links[path] = place_in_job(path)
     for path in filter(os.path.isfile, paths):
         if os.path.relpath(path) not in unchecked_logs:
             step.inputs[place_in_job(path)] = os.path.relpath(path) if is_inside(path) else os.path.abspath(path)
@@ -208,16 +222,25 @@ def _write_script(job: Any, directories: list[str], links: dict[str, str]) -> It
     for path, target in links.items():
         yield f"link {quote(path)} {quote(target)}"
     yield f"{quote(name_shell(job))} {STEP_DIRECTORY}/command </dev/null"
-    for output in job.output:
-        path = quote(f"./{os.path.relpath(output)}")
-        # A result can contain neither a link nor an empty directory.
-        copy = f"{STEP_DIRECTORY}/copy"
-        yield f"if [ -L {path} ]; then cp -RL {path} {copy}; rm {path}; mv {copy} {path}; fi"
-        if output.is_directory:
-            yield f": >>{path}/.snakemake_timestamp"
-        elif output in job.touch_output:
-            yield f": >>{path}"
-    if reserved:  # the log would report these links as left out
-        yield f"rm {' '.join(reserved)}"
+    for output in sorted(job.output):
+        yield from _collect_output(job, output)
+    if leftovers := [*reserved, *(path for path in job.output if not is_inside(path))]:
+        yield f"rm -rf -- {shlex.join(leftovers)}"  # the log would report these as left out
     if not job.output:
         yield f": >{STEP_DIRECTORY}/done"
+
+
+def _collect_output(job: Any, output: Any) -> Iterator[str]:
+    """Yield the lines that put an output where the job returns it. A result has no links and no empty directories."""
+    if is_inside(output):
+        path = shlex.quote(f"./{os.path.relpath(output)}")
+        copy = f"{STEP_DIRECTORY}/copy"
+        yield f"if [ -L {path} ]; then cp -RL {path} {copy}; rm {path}; mv {copy} {path}; fi"
+    else:
+        path = shlex.quote(place_in_job(output))
+        written = shlex.quote(output)
+        yield f"if [ -e {written} ]; then rm -rf {path}; cp -RL {written} {path}; fi"
+    if output.is_directory:
+        yield f": >>{path}/.snakemake_timestamp"
+    elif output in job.touch_output:
+        yield f": >>{path}"

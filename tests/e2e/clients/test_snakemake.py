@@ -145,6 +145,25 @@ def test_the_files_that_a_command_names_are_sent(flow: Workflow) -> None:
     assert flow.read("joined.txt") == "first.txt\nsecond.txt\n"
 
 
+def test_outputs_and_logs_may_be_outside_the_working_directory(flow: Workflow) -> None:
+    flow.write(
+        "Snakefile",
+        """
+        rule copy:
+            input: "../results/parts", os.path.abspath("../a=1.txt")
+            output: "../results/joined.txt"
+            shell: "cat {input[0]}/part {input[1]} > {output}"
+        rule make:
+            output: directory("../results/parts"), os.path.abspath("../a=1.txt")
+            log: "../logs/make.log"
+            shell: "mkdir {output[0]}; echo 1 > {output[0]}/part; echo 2 > {output[1]}; echo logged > {log}"
+        """,
+    )
+    assert "does not declare" not in flow.run()
+    assert flow.read("../results/joined.txt") == "1\n2\n"
+    assert flow.read("../logs/make.log").startswith("logged\n")
+
+
 def test_a_python_script_needs_no_snakemake_in_its_image(flow: Workflow) -> None:
     library = Path(sysconfig.get_path("stdlib"))
     modules = [path for path in library.rglob("*.py") if not {"test", "site-packages", "idlelib"} & set(path.parts)]

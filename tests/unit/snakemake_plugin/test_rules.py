@@ -54,7 +54,7 @@ def test_all_rules_that_cannot_run_are_refused_at_once() -> None:
             output: "b*"
             shell: "true"
         rule outside:
-            output: "../c"
+            output: "../c", "../../c"
             shell: "true"
         rule grouped:
             output: "d"
@@ -86,7 +86,7 @@ def test_all_rules_that_cannot_run_are_refused_at_once() -> None:
     causes = {
         "code": "has no `shell:`",
         "star": "writes b*, and a vote cannot name",
-        "outside": "writes ../c, which is not below",
+        "outside": "has ../c and ../../c, which are the same file",
         "grouped": "is in a group",
         "apptainer": "has the image library://tools",
         "reader": "reads f.log, a log on which nobody votes",
