@@ -23,7 +23,14 @@ from snakemake_executor_plugin_quorate.records import Records
 from snakemake_executor_plugin_quorate.refusals import is_below, list_unchecked_logs, require_servable
 from snakemake_executor_plugin_quorate.runner import MICRO, Runner, locate_work
 from snakemake_executor_plugin_quorate.settings import ExecutorSettings
-from snakemake_executor_plugin_quorate.steps import Step, build_step, locate_here, outline_step, place_in_job, stamp_file
+from snakemake_executor_plugin_quorate.steps import (
+    Step,
+    build_step,
+    locate_here,
+    outline_step,
+    place_in_job,
+    stamp_file,
+)
 
 THREADS_MAX = 256
 NAMES_SHOWN = 8
@@ -255,6 +262,8 @@ def _translate(error: Exception) -> str:
         return f"{error.message}; fix: to accept that, pass --quorate-share-private-image"
     if isinstance(error, errors.JobRejected) and "disagree" in error.message:
         cause = error.message.partition("; fix:")[0]
+        if "only some providers reached" in cause:
+            return f"{cause}; fix: {results.LIMITS_FIX}"
         return f"{cause}; fix: make the rule's outputs repeatable, or pass --quorate-unchecked with its name"
     if isinstance(error, errors.CohortTooLarge):
         cause = error.message.partition("; fix:")[0]

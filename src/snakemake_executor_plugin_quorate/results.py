@@ -17,6 +17,7 @@ from snakemake_executor_plugin_quorate.steps import Step, place_in_job
 
 RECEIPTS = Path("quorate-receipts")
 LINES_SHOWN = 5
+LIMITS_FIX = "raise the rule's mem_mb, disk_mb or runtime with --set-resources, or raise --quorate-budget"
 
 
 class Printed(NamedTuple):
@@ -90,5 +91,5 @@ def require_success(step: Step, result: quorate.Result, printed: Printed) -> Non
     fix = "a job has no network and only its rule's files, so declare others as inputs or pass --quorate-files "
     fix += " ".join(step.unsent[:LINES_SHOWN]) or "PATH"
     if result.status != "nonzero_exit":
-        fix = "raise the rule's mem_mb, disk_mb or runtime, or --quorate-budget"
+        fix = LIMITS_FIX
     raise errors.JobFailed(f"the command ended with {ending}; {printed.path} ends with {lines!r}", fix=fix)

@@ -11,7 +11,9 @@ import pytest
 pytest.importorskip("snakemake", reason="the plugin needs the extra [snakemake]")
 
 from quorate import errors
-from snakemake_executor_plugin_quorate import ExecutorSettings, runner
+from quorate.client.results import result_diff
+from quorate.model.runs.trap import RunStatus
+from snakemake_executor_plugin_quorate import ExecutorSettings, executor, runner
 from snakemake_executor_plugin_quorate.steps import Step
 
 pytestmark = pytest.mark.slow
@@ -87,3 +89,16 @@ def test_concurrent_steps_share_one_budget() -> None:
         futures = [pool.submit(scripted.run, make_step(str(number))) for number in range(5)]
     assert sum(isinstance(future.exception(), errors.UnaffordableJob) for future in futures) == 2
     assert scripted.paid_micro == 3 * PRICE_MICRO
+
+
+@pytest.mark.parametrize(
+    ("statuses", "advice"),
+    [
+        ((RunStatus.SUCCESS, RunStatus.MEMORY_LIMIT), "--set-resources"),
+        ((RunStatus.SUCCESS, RunStatus.NONZERO_EXIT), "--quorate-unchecked"),
+    ],
+)
+def test_the_advice_for_a_split_vote_fits_its_cause(statuses: tuple[RunStatus, ...], advice: str) -> None:
+    runs = [SimpleNamespace(status=status, exit_code=0) for status in statuses]
+    said = next(result_diff._differences(*runs)).said
+    assert advice in executor._translate(errors.JobRejected(f"the providers disagree: {said}"))
