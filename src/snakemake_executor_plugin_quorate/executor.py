@@ -121,6 +121,11 @@ class Executor(AbstractExecutor):
         except (WorkflowError, quorate.QuorateError, OSError) as error:
             self.report_job_error(info, msg=f"{error}\n")
             return
+        for pattern in step.partial_patterns:
+            self._say(
+                f"rule {step.rule} may give another result than a local run, because {pattern} matches files that are "
+                "not sent; fix: declare them as inputs, or pass them with --quorate-files"
+            )
         is_unchecked = not step.is_voted or self._reads_unchecked(job, list(step.inputs.values()))
         job.register()  # if Snakemake is killed while it saves the outputs, they count as incomplete
         self.report_job_submission(info)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import glob
 import hashlib
 import inspect
 import os
@@ -33,7 +34,8 @@ class Step:
     """A container job. Local paths are relative to the working directory, unless they are outside it.
 
     `inputs` has the local path of each file by its path in the job, and `added` the files that the plugin has made.
-    `script` is the standard input of `shell`. `unsent` lists the local files that the rule mentions but does not send.
+    `script` is the standard input of `shell`. `unsent` lists the local files that the rule mentions but does not send,
+    and `partial_patterns` the command's patterns that match such files.
     """
 
     rule: str
@@ -51,6 +53,7 @@ class Step:
     added: dict[str, bytes] = field(default_factory=dict)
     script: str = ""
     unsent: list[str] = field(default_factory=list, repr=False)
+    partial_patterns: list[str] = field(default_factory=list, repr=False)
 
     @property
     def name(self) -> str:
@@ -171,7 +174,17 @@ def build_step(job: Any, settings: ExecutorSettings, unchecked_logs: Collection[
     step.script = "\n".join(_write_script(job, directories, links)) + "\n"
     known = {*step.inputs.values(), *step.outputs, *step.logs}
     step.unsent = sorted({os.path.relpath(path) for path in mentioned if is_inside(path)} - known)
+    step.partial_patterns = list(_list_partial_patterns(command.text, set(map(os.path.relpath, known))))
     return step
+
+
+def _list_partial_patterns(command: str, known: set[str]) -> Iterator[str]:
+    """Yield the patterns that match more files here than in the job. A lone `*` is more often a multiplication."""
+    for word in sorted(set(re.findall(r"[\w./+*-]+", command))):
+        if "*" in word and re.search(r"\w", word) and is_inside(word):
+            matches = filter(os.path.isfile, glob.iglob(word))
+            if any(os.path.relpath(path) not in known for path in matches):
+                yield word
 
 
 def _walk(top: str, *, takes_hidden: bool) -> Iterator[str]:

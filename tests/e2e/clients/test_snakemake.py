@@ -138,11 +138,13 @@ def test_the_files_that_a_command_names_are_sent(flow: Workflow) -> None:
             output: "joined.txt"
             shell:
                 "scripts/join.sh --head=first.txt {workflow.basedir}/second.txt > {output}; "
-                "cat unnamed.* .keys/token ../outside.txt >> {output} || true"
+                "cat unnamed.* .keys/token ../outside.txt >> {output} || cat first.*"
         """,
     )
-    flow.run()
+    printed = flow.run()
     assert flow.read("joined.txt") == "first.txt\nsecond.txt\n"
+    assert "because unnamed.* matches files that are not sent" in printed
+    assert "because first.*" not in printed
 
 
 def test_outputs_and_logs_may_be_outside_the_working_directory(flow: Workflow) -> None:
