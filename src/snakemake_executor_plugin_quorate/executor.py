@@ -93,12 +93,13 @@ class Executor(AbstractExecutor):
         steps: dict[tuple[str, str], Step] = {}
         refusals: dict[str, str] = {}
         for job in self.dag.needrun_jobs():
+            if job.is_local:
+                continue
             try:
-                if not job.is_local:
-                    require_servable(job)
-                    step = outline_step(job, self._settings)
-                    if steps.setdefault((step.rule, step.image), step) is step and not job.is_shell:
-                        read_script(job)
+                require_servable(job)
+                step = outline_step(job, self._settings)
+                if steps.setdefault((step.rule, step.image), step) is step and not job.is_shell:
+                    read_script(job)
             except WorkflowError as error:
                 refusals.setdefault(job.name, str(error))
         if refusals:
