@@ -151,10 +151,10 @@ class Machine(Guests):
         return replace(honest, output=b"wrong") if lies or is_colluder(self.name, self._condition) else honest
 
 
-def draft(given: bytes, sweep: Sweep) -> Draft:
-    """Return a sealed job that may run for four hours."""
+def draft(given: bytes, sweep: Sweep, hours: int = 4) -> Draft:
+    """Return a sealed job that may run for so many hours."""
     job = Job.builder().wasm(PROGRAM).private_input(given).with_ownership_proof().budget(10**8)
-    job = job.limits(ResourceLimits(fuel=10**12, run_ms=4 * HOUR_S * 1000))
+    job = job.limits(ResourceLimits(fuel=10**12, run_ms=hours * HOUR_S * 1000))
     job = job.proof("quorum", threshold=sweep.threshold).replication(sweep.replicas)
     if sweep.transfer_minutes:
         return job.timeouts(transfer_ms=sweep.transfer_minutes * 1000).build()
@@ -219,20 +219,23 @@ def run_sweep(sweep: Sweep) -> Figures:
         figures = measure(pool, states_of(world, long), states_of(world, short), work_s, wrong)
         found.append(figures._replace(draws=len(long), quoted_odds=quote.risk.worst_wrong_ppb / 10**9))
 
+    with less_cpu_time(), scaled_limits():
+        play(story, seed=sweep.seed, cast=make_cast(sweep.condition, record), longest_s=400 * HOUR_S)
+    return found[0]
+
+
+def make_cast(condition: str, record: Record) -> Cast:
     def offer_of(number: int, offer: Offer) -> Offer:
-        slots, speed = machine(f"p{number:02}", sweep.condition)
+        slots, speed = machine(f"p{number:02}", condition)
         return replace(offer, slots=slots, fuel_per_s=int(speed * 10**9))
 
-    cast = Cast(
+    return Cast(
         providers=len(MACHINES),
         nodes=2,
         offers=offer_of,
         suspects=tuple(f"p{number:02}" for number in range(len(MACHINES))),  # wrong results are counted, not forbidden
-        guests=lambda built, name, dice: Machine(name, built.weather, dice, sweep.condition, record),
+        guests=lambda built, name, dice: Machine(name, built.weather, dice, condition, record),
     )
-    with less_cpu_time(), scaled_limits():
-        play(story, seed=sweep.seed, cast=cast, longest_s=400 * HOUR_S)
-    return found[0]
 
 
 def states_of(world: World, jobs: list[str]) -> list[JobState]:
