@@ -22,9 +22,9 @@ from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.drafting.segment_drafts import draft_first_segment, draft_next_segment, require_voted_input
 from quorate.client.local.local_run import pack_for_this_machine, run_here
 from quorate.crypto.segment_links import tag_input
-from quorate.model.runs.large_files import LocalFile
+from quorate.model.runs.large_files import LocalFile, read_large_files
 from quorate.model.runs.output import Output
-from quorate.model.runs.segments import list_large_state, list_state
+from quorate.model.runs.segments import list_state
 from quorate.model.runs.workspace import RunInput
 from quorate.model.serialization.codec import decode
 from quorate.model.units import MIB
@@ -154,7 +154,7 @@ def run_segments(draft: Draft, count: int) -> Iterator[Output]:
         assert ran.output is not None
         yield ran.output
         assert ran.output.exit_code == 85, ran.logs
-        places = {file.path: ran.result_folder.path / file.path for file in list_large_state(ran.output)}
+        places = {file.path: ran.result_folder.path / file.path for file in read_large_files(ran.output.files)}
         large = [LocalFile(path, str(one), one.stat().st_size, one.stat().st_mtime_ns) for path, one in places.items()]
         draft = draft_next_segment(draft, ran.output, local_state=large)
 
@@ -182,7 +182,7 @@ def test_members_agree_on_links_that_lead_from_each_segment_to_the_next() -> Non
             assert sorted(output.stdout.decode().splitlines()) == files
             sent = client.team.original(result.job).input  # its local files have become a data set
             assert result.outcome.accepted.link.start == tag_input(decode(sent, RunInput))
-            state = client.add_result_data(result.job, "state") if list_large_state(output) else None
+            state = client.add_result_data(result.job, "state") if read_large_files(output.files) else None
             draft = draft_next_segment(dataclasses.replace(draft, input=sent, local_files=()), output, state)
             require_voted_input(decode(draft.input, RunInput), result.outcome.accepted)
         assert client.wait_settled(result.job).vote_line == "3 of 3 agree"

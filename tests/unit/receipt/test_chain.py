@@ -69,7 +69,7 @@ def judge(town: Town, receipts: Sequence[Receipt]) -> ChainCheck:
 
 def test_a_whole_chain_is_valid_only_for_the_trusted_network(town: Town, file: Path) -> None:
     report = verify_chain(file, network_id=town.network.hex())
-    assert report.line == "valid: 3 linked segment(s), of which the last ended with success; providers agreed on each"
+    assert report.line == "valid: 3 linked segments, of which the last ended with success; providers agreed on each"
     assert (bool(report), report.finished, report.unchecked_from, len(report.jobs)) == (True, True, 0, 3)
     assert verify_chain(file).outcome == "unauthenticated"
     assert verify_chain(file, network_id="00" * 32).line.startswith("INVALID: segment 1: step 1, network: ")

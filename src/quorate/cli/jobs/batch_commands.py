@@ -102,7 +102,10 @@ def _finish(batch: Batch, progress: BatchProgress, *, is_json: bool) -> int:
 def show_status(batch: Batch, *, watch: bool, is_json: bool) -> int:
     """Print the batch's state. With `watch`, follow it to its end, and report that in the exit code."""
     if watch:
-        return _finish(batch, watch_batch(batch, is_json=is_json), is_json=is_json)
+        progress = watch_batch(batch, is_json=is_json)
+        if not is_json:
+            note_unvoted_files(batch)
+        return _finish(batch, progress, is_json=is_json)
     progress = read_progress(batch)
     if is_json:
         render.say_json(progress)
@@ -120,7 +123,13 @@ def show_status(batch: Batch, *, watch: bool, is_json: bool) -> int:
         render.say(f"results: {render.printable(progress.directory)}")
     if progress.function:
         render.say(f"values: {_describe_reading(progress)}")
+    note_unvoted_files(batch)
     return 0
+
+
+def note_unvoted_files(batch: Batch) -> None:
+    for line in batch.list_unvoted_notes() if batch.read_order().checkpoint_exit_code else ():
+        render.note_field("note", line)
 
 
 def _describe_payments(progress: BatchProgress) -> str:

@@ -29,11 +29,12 @@ from quorate.client.batches.records import ID_CHARACTERS, Batch, BatchRun, find_
 from quorate.client.batches.starting import claim_batch, start_batch
 from quorate.client.batches.terms import COLLUDERS_PER_MILLE
 from quorate.client.blocking import connect
-from quorate.client.chains import steps
-from quorate.client.chains.chain_runs import begin_chain, store_terms
+from quorate.client.chains import rules
+from quorate.client.chains.chain_runs import begin_chain, list_outdated_runs, remove_chain, store_terms
 from quorate.client.chains.local_chains import open_local_chain, run_segments
 from quorate.client.chains.store import Chain
 from quorate.client.draft import Draft
+from quorate.client.drafting.unsent_files import RunAgain
 from quorate.client.local.local_run import RanHere, arun_here, pack_for_this_machine
 from quorate.client.local.missing_file_reruns import RunAllowance
 from quorate.client.local.places import Place
@@ -75,7 +76,7 @@ class ChainCommand:
         return self.options.checkpoint_exit_code or 0
 
     def _identify(self) -> str:
-        return steps.identify_chain(self.draft, self.words, list_typed(self.options)).hex()
+        return rules.identify_chain(self.draft, self.words, list_typed(self.options)).hex()
 
     def submit(self) -> int:
         return self._start().report(self.output)
@@ -85,8 +86,14 @@ class ChainCommand:
         run = BatchRun(0, self.draft.name, self._identify())
         name = digest("draft", run.digest.encode(), os.getcwdb()).hex()
         earlier = None if self.is_forced else find_batch(name[:ID_CHARACTERS])
-        if earlier and earlier.read_order().digest == name and earlier.read_progress().done:
+        packages = rules.digest_packages(self.draft)
+        if earlier and (earlier.read_order().digest != name or list_outdated_runs(earlier, packages)):
+            earlier = None
+        if earlier and earlier.read_progress().done:
+            chain_results.load_state(Chain(earlier, run.digest))  # the node may have lost its large files
             return Submitted(earlier, "finished", f"chain {earlier.id} has its result already; --force runs it again")
+        if earlier:
+            batch_submission.note_kept_packages(earlier, packages)
         asked = batch_submission.draft_first_job(self.draft, self.options, earlier)
         batch = open_batch(name[:ID_CHARACTERS])
         chain = Chain(batch, run.digest)
@@ -99,12 +106,11 @@ class ChainCommand:
             runs = batch_submission.plan_runs(batch, [run], {0}, is_forced=False) if earlier else [run]
             with connect() as compute, TransferDisplay(json=self.output.json) as display:
                 compute.report_uploads(display)
-                store_terms(compute, batch, asked, fitted.draft, runs if earlier else ())
+                store_terms(compute, batch, asked, fitted.draft, [run.digest] if earlier else ())
                 if not chain.exists():
                     self._note_other_chain(batch)
-                    begin_chain(compute, chain, fitted.draft)
-            self._note_packages(chain, fitted.draft)
-            order = batch_submission.describe_order(name, self.words, self.options, fitted)
+                    begin_chain(compute, chain, fitted.draft, packages)
+            order = batch_submission.build_order(name, self.words, self.options, fitted)
             what = f"chain {batch.id}" + (f" from segment {done + 1:,}" if (done := chain.count_segments()) else "")
             feeder = start_batch(batch, lock, order, runs)
             foreground.on_interruption(f"interrupted; chain {batch.id} goes on, and quorate cancel {batch.id} stops it")
@@ -123,13 +129,7 @@ class ChainCommand:
                     render.note_field("note", f"this is a new chain that begins with segment 1, because {cause}")
                 return
 
-    def _note_packages(self, chain: Chain, current: Draft) -> None:
-        if chain.read_draft().program.digest != current.program.digest:
-            render.note_field(
-                "note", "the chain keeps the runtime and packages that it began with; --force begins again"
-            )
-
-    def run_away(self, where: Destination, allowance: RunAllowance) -> int:
+    def run_at_providers(self, where: Destination, allowance: RunAllowance) -> int:
         """Start the chain, wait for it, and deliver its result. Raises RunAgain."""
         batch = _wait(self._start(), self.output)
         progress = batch.read_progress()
@@ -137,28 +137,37 @@ class ChainCommand:
         error = batch_commands.find_error(batch, progress)
         if error is None:
             return chain_results.deliver_result(batch, where, self.output, has_run=True)
-        failed = self._show_failed_segment(batch, where) if progress.failed else ()
+        try:
+            failed = self._show_failed_segment(batch, where) if progress.failed else ()
+        except RunAgain:  # a chain with the missing files replaces this one
+            with claim_batch(batch, batch.read_order().digest) as lock, connect() as compute:
+                if lock:
+                    remove_chain(compute, Chain(batch, batch.list_runs()[0].digest))
+            raise
         if progress.chain and progress.chain.done:
             error.extend_fix(batch_commands.describe_recovery(progress))
         if self.output.json:
             render.say_json(chain_results.describe_failure(progress, error))
+        else:
+            batch_commands.note_unvoted_files(batch)
         return ended(error, failed, where, self.output)
 
     def _show_failed_segment(self, batch: Batch, where: Destination) -> tuple[Element, ...]:
         """Print what the segments have printed, and return the one that has failed if it has a result."""
         (run,) = batch.list_runs()
+        chain = Chain(batch, run.digest)
         with connect() as compute:
             if not compute.status(run.job).has_result:
                 return ()
             (element,) = compute.result(run.job).elements()
-            record, seen = steps.read_record(compute.origin_of(run.job), element, self._exit_code)
+            record, seen = rules.read_record(chain, compute.origin_of(run.job), element, self._exit_code)
             where.review(record, [seen])
             log = compute.logs(run.job)
         if not self.output.json:
             if log:
                 render.note(log.decode(errors="replace").removesuffix("\n"))
             if not element.unchecked:
-                earlier = b"".join(trace.stdout for trace in Chain(batch, run.digest).list_traces())
+                earlier = b"".join(printed.stdout for printed in chain.list_outputs())
                 render.say_bytes(earlier + element.written, before_notes=True)
         return (seen,)
 
@@ -170,25 +179,27 @@ class ChainCommand:
             ready = pack_for_this_machine(self.draft)
             announce(ready, self.output)
             foreground.on_interruption("interrupted; the same command continues after the last finished segment")
+            packages = rules.digest_packages(ready)
             if done := chain.count_segments():
-                render.note_field("again", f"continuing with segment {done + 1:,}; --force begins again")
+                render.note_field("resumed", f"continuing with segment {done + 1:,}; --force begins again")
+                batch_submission.note_kept_packages(chain.batch, packages)
             # A pipe gets the output at the end, because it could not take back that of a chain which has lacked files.
             is_live = sys.stdout.isatty() and not (where.stdout or ready.votes_on_files)
             run = partial(self._run_segment, chain, place, is_live)
-            draft, ran, joined = run_segments(chain, ready, self._exit_code, run, where.review)
+            draft, ran, joined = run_segments(chain, ready, packages, self._exit_code, run, where.review)
             error = error_of(draft, ran.elements, ran.logs[0], chain.batch.folder)
             if error and draft.segment > 1:
                 # Its files may be half written, and in the user's directory they would become a new chain's inputs.
                 folder = chain.folder / "failed"
                 shutil.rmtree(folder, ignore_errors=True)  # an earlier failure may have left other files
                 save_files(joined.element.files, folder)
-                steps.name_segment(error, draft.segment)
+                rules.name_segment(error, draft.segment)
                 error.extend_fix(f"its files are in {folder}/, and the same command repeats that segment")
                 where = where._replace(saves_files=False)
             elapsed_ms = int(1000 * (time.monotonic() - began_s))
             facts = {"chain": {"segment": draft.segment}, "elapsed_ms": elapsed_ms, "paid_micro": 0}
             summary = f"{render.plural(draft.segment, 'segment')}; {run_summary.done_here(elapsed_ms)}"
-            delivery = chain_results.Delivery(joined, draft.origin, "", facts, summary, error, is_printed=is_live)
+            delivery = chain_results.Delivery(chain, joined, "", facts, summary, error, is_printed=is_live)
             with contextlib.closing(ran):
                 delivery.hand_over(where, self.output)
             if error is None:

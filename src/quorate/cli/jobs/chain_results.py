@@ -3,7 +3,6 @@ that are large or unchecked."""
 
 from __future__ import annotations
 
-import contextlib
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -19,10 +18,9 @@ from quorate.cli.terminal import foreground, render
 from quorate.cli.terminal.output_files import write_whole
 from quorate.client.batches.records import Batch, BatchProgress, BatchRun
 from quorate.client.blocking import connect
-from quorate.client.chains.steps import JoinedRun, join_segments
-from quorate.client.chains.store import Chain
+from quorate.client.chains.rules import JoinedRun, join_segments
+from quorate.client.chains.store import Chain, SegmentRow
 from quorate.client.each.file_drafts import describe_files
-from quorate.client.records.draft_origin import Origin
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import elements_of
 from quorate.client.results.large_files import list_contents
@@ -31,7 +29,7 @@ from quorate.client.results.unchecked import Unchecked
 from quorate.client.results.unchecked_saving import keep_unchecked
 from quorate.files.private import world_error
 from quorate.market.amount_formatting import in_credits
-from quorate.model.runs.segments import list_large_state
+from quorate.model.runs.large_files import read_large_files
 from quorate.model.runs.step_array import ELEMENTS_FOLDER
 from quorate.receipt.chain import encode_chain
 
@@ -42,8 +40,8 @@ class Delivery(NamedTuple):
     """The result of a chain whose last segment was `job`. `facts` are for --json, and `summary` is for people.
     `is_printed` is true if the user has already seen the standard output."""
 
+    chain: Chain
     run: JoinedRun
-    origin: Origin | None
     job: str
     facts: dict[str, Any]
     summary: str
@@ -53,11 +51,11 @@ class Delivery(NamedTuple):
     def hand_over(self, where: Destination, output: OutputOptions) -> None:
         """Save the files and print the output, as for a single job."""
         element = self.run.element
-        origin = self.origin
+        origin = self.chain.read_draft().origin
         if origin:  # a script's record would repeat the note on removed inputs
             origin = msgspec.structs.replace(origin, sent=tuple(set(origin.sent).difference(self.run.removed)))
         record = RunRecord(origin, [element])
-        notes = [*self.run.list_notes(), *record.notes()]
+        notes = [*self.chain.batch.list_unvoted_notes(), *self.run.list_notes(), *record.notes()]
         saved = []
         if where.saves_files:
             save = partial(where.save_files, record, (element,))
@@ -80,23 +78,36 @@ class Delivery(NamedTuple):
             render.note_field("saved" if self.error else "done", "; ".join(filter(None, parts)))
 
 
-def _load_state(chain: Chain) -> tuple[JoinedRun, str]:
-    """Return the files of a chain's latest segment with what all have printed, and that segment's job."""
+def load_state(chain: Chain) -> tuple[JoinedRun, str]:
+    """Return the files of a chain's latest segment with what all have printed, and that segment's job. Raises
+    ResultGone."""
+    output = chain.read_output()  # this raises an error if an interrupted --force has removed the segments
     latest = chain.find_latest()
     assert latest is not None
-    output = chain.read_output()
     (element,) = elements_of(output, unchecked=Unchecked(is_missing=True) if output.vote_on else None)
-    has_large = bool(list_large_state(output))
+    has_large = bool(read_large_files(output.files))
     if has_large or (output.vote_on and latest.is_last):
-        with contextlib.suppress(*(() if has_large else (errors.UnknownJob,))), connect() as compute:
-            (element,) = compute.result(latest.job).elements()
-    return join_segments(element, chain.list_traces()), latest.job
+        try:
+            with connect() as compute:
+                (element,) = compute.result(latest.job).elements()
+        except (errors.UnknownJob, errors.ResultGone):
+            if has_large:
+                raise _explain_expiry(chain, latest) from None
+    return join_segments(element, chain.list_outputs()), latest.job
+
+
+def _explain_expiry(chain: Chain, latest: SegmentRow) -> errors.ResultGone:
+    message = f"the node no longer has the result of segment {latest.number:,}, so its large files cannot be saved"
+    fix = "run the command that started the chain, which still continues from that state"
+    if latest.is_last:
+        fix = f"add --force to its command to run the chain again; quorate receipt {chain.batch.id} still works"
+    return errors.ResultGone(message, field="job", fix=fix)
 
 
 def deliver_result(batch: Batch, where: Destination, output: OutputOptions, *, has_run: bool = False) -> int:
     """Deliver the result of a single chain that has succeeded. A command that `has_run` it also prints its log."""
     chain = Chain(batch, batch.list_runs()[0].digest)
-    joined, job = _load_state(chain)
+    joined, job = load_state(chain)
     progress = batch.read_progress()
     assert progress.chain is not None
     if has_run and joined.log and not output.json:
@@ -104,7 +115,7 @@ def deliver_result(batch: Batch, where: Destination, output: OutputOptions, *, h
     facts = {"job": job, "batch": batch.id, "chain": progress.chain, "paid_micro": progress.paid_micro}
     facts["elapsed_ms"] = progress.chain.elapsed_ms
     summary = f"{progress.chain.describe()}; {in_credits(progress.paid_micro, rough=True)}"
-    Delivery(joined, chain.read_draft().origin, job, facts, summary).hand_over(where, output)
+    Delivery(chain, joined, job, facts, summary).hand_over(where, output)
     return 0
 
 
@@ -112,7 +123,7 @@ def describe_failure(progress: BatchProgress, error: errors.QuorateError) -> dic
     """Return the fields for --json of a chain that has ended without its final result."""
     state = "failed" if progress.state == "ended" else progress.state
     facts = {"state": state, "batch": progress.batch, "chain": progress.chain, "paid_micro": progress.paid_micro}
-    return facts | {"error": str(error)}
+    return facts | {"error": str(error), "notes": progress.notes}
 
 
 def show_result(batch: Batch, where: Destination, output: OutputOptions) -> int:
@@ -130,6 +141,8 @@ def show_result(batch: Batch, where: Destination, output: OutputOptions) -> int:
         raise errors.NotFinished(message, field="job", fix=f"wait for it with quorate status {batch.id} --watch")
     if error is None:
         return deliver_result(batch, where, output)
+    if not output.json:
+        batch_commands.note_unvoted_files(batch)
     saved = _save_states(batch, where.folder, output)
     if output.json:
         render.say_json(describe_failure(progress, error) | {"files": saved_as_data(saved)})
@@ -155,7 +168,7 @@ def _save_states(batch: Batch, out: Path | None, output: OutputOptions) -> list[
     for run, name in _name_runs(batch):
         chain = Chain(batch, run.digest)
         if run.state != "done" and (count := chain.count_segments()):
-            files = list_contents(_load_state(chain)[0].element.files)
+            files = list_contents(load_state(chain)[0].element.files)
             folder = out / name if out else Path(f"unfinished-{batch.id}", name, f"segment-{count}")
             saved += foreground.run(
                 partial(save_with_progress, files, partial(save_files, files, folder), json=output.json)

@@ -21,7 +21,7 @@ from quorate.cli.options.option_checks import list_typed
 from quorate.cli.terminal import foreground, render
 from quorate.client.blocking import connect
 from quorate.client.chains.local_chains import LocalChainRuns
-from quorate.client.chains.steps import identify_chain
+from quorate.client.chains.rules import digest_packages, identify_chain
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, Fitted
 from quorate.client.drafting.input_sources import is_contract
 from quorate.client.drafting.request_to_job import builder_of, is_function, is_model
@@ -108,6 +108,7 @@ def draft_each(
     drafts = FileDrafts(files, request, builder, template, partial(draft_request, options, budget_micro=options.budget))
     if options.checkpoint_exit_code is not None:
         drafts.identity = identify_chain(template, words, list_typed(options))
+        drafts.packages = dict.fromkeys(range(len(files)), digest_packages(template))
     return drafts
 
 

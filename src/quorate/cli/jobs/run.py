@@ -214,7 +214,9 @@ def _run_chain(
         # The draft of a repeated attempt has only the rest of the budget.
         left = dataclasses.replace(options, budget=options.budget and draft.budget_micro)
         command = chain_commands.ChainCommand(draft, words, left, results.force, output)
-        return command.run_here(reviewed, place) if Mode.HERE in mode else command.run_away(reviewed, allowance)
+        if Mode.HERE in mode:
+            return command.run_here(reviewed, place)
+        return command.run_at_providers(reviewed, allowance)
 
     with holding_notes():
         first = draft_in_mode(mode, options, words, output)
@@ -365,7 +367,7 @@ def quote(
     share = per_mille(colluders)
     draft = draft_in_mode(mode, options, words, output)
     if options.checkpoint_exit_code is not None:
-        from quorate.client.chains.steps import start_chain
+        from quorate.client.chains.rules import start_chain
 
         draft = start_chain(draft, options.checkpoint_exit_code)
     return with_chosen_sender(

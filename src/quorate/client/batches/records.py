@@ -22,6 +22,7 @@ from quorate.client.formatting.units import age, plural
 from quorate.client.keys.keyring import keyring_of
 from quorate.client.records.draft_origin import PulledImage
 from quorate.client.wall_clock import now_ms
+from quorate.files.file_formatting import some
 from quorate.files.private import lack_of_room, make_private_folder
 from quorate.home.config import home_folder
 from quorate.model.demands import Proof
@@ -327,10 +328,18 @@ class Batch:
             directory=order.results,
             waits_for=waits_for,
             error=activity.error,
-            notes=activity.notes,
+            notes=(*(self.list_unvoted_notes() if order.checkpoint_exit_code else ()), *activity.notes),
             function=order.function,
             chain=self._read_chain_progress(order, activity, is_done=bool(done)),
         )
+
+    def list_unvoted_notes(self) -> list[str]:
+        """Return one note if segments of the batch's chains have written files that --vote-on kept from the next."""
+        query = "SELECT DISTINCT path FROM paths WHERE NOT is_voted ORDER BY path"
+        with self.transaction() as database:
+            paths = [path for (path,) in database.execute(query)]
+        note = f"these files do not pass on to the next segment, because no --vote-on matches them: {some(paths)}"
+        return [note] if paths else []
 
     def _read_chain_progress(self, order: BatchOrder, activity: Activity, *, is_done: bool) -> ChainProgress | None:
         if not order.checkpoint_exit_code:

@@ -8,14 +8,15 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 
 import msgspec
 
 from quorate import errors
-from quorate.client.batches.records import Batch, BatchRun
+from quorate.client.batches.records import Batch
+from quorate.client.batches.terms import REDRAWS_MAX
 from quorate.client.blocking import Quorate
-from quorate.client.chains import steps
+from quorate.client.chains import rules
 from quorate.client.chains.store import TERMS, Chain, SegmentRow, create_tables, list_chains
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted
@@ -28,13 +29,16 @@ from quorate.client.formatting.units import short
 from quorate.client.functions.part_window import Part
 from quorate.client.keys.keyring import keyring_of
 from quorate.client.results.result import Result
+from quorate.client.wall_clock import now_ms
 from quorate.crypto.segment_links import tag_input
 from quorate.market.amount_formatting import in_credits
 from quorate.model.demands import Proof
-from quorate.model.responses.views import DISAGREE
+from quorate.model.job_parts.dataset import DataSet
+from quorate.model.responses.views import DISAGREE, JobView
 from quorate.model.runs.output import Output
 from quorate.model.runs.workspace import RunInput
 from quorate.model.serialization.codec import decode
+from quorate.model.units import HOUR_MS
 from quorate.verify.methods import method_of
 
 SEGMENT_ERRORS = (
@@ -43,6 +47,12 @@ SEGMENT_ERRORS = (
 )
 """After these errors a segment's result is of no use. After any other, a later process collects the same job again."""
 INPUTS = "input"
+STATE_WAIT_MS = HOUR_MS
+"""How long after the end of a segment its providers may take to deliver its large files."""
+
+
+class _LostStateError(Exception):
+    """The node cannot get the large files that the providers of a segment have voted for."""
 
 
 def with_proof(draft: Draft, proof: Proof) -> Draft:
@@ -51,8 +61,8 @@ def with_proof(draft: Draft, proof: Proof) -> Draft:
     return dataclasses.replace(draft, proof=proof, left_open=draft.left_open - {"proof"}, is_placed=is_bought)
 
 
-def store_terms(compute: Quorate, batch: Batch, asked: Draft, fitted: Draft, kept: Sequence[BatchRun]) -> None:
-    """Store the terms for all further segments, and remove the batch's chains but those of the runs `kept`.
+def store_terms(compute: Quorate, batch: Batch, asked: Draft, fitted: Draft, kept: Collection[str]) -> None:
+    """Store the terms for all further segments, and remove the batch's chains but those whose digests are `kept`.
 
     `fitted` is what `Client.fit` made of `asked`. Its fuel follows today's balance, so each segment chooses that again.
     """
@@ -61,15 +71,25 @@ def store_terms(compute: Quorate, batch: Batch, asked: Draft, fitted: Draft, kep
         limits = msgspec.structs.replace(fitted.limits, fuel=asked.limits.fuel)
         fitted = dataclasses.replace(fitted, limits=limits, hold=asked.hold)
     Chain(batch, TERMS).begin(dataclasses.replace(fitted, input=b""))
-    digests = {run.digest for run in kept}
     for chain in list_chains(batch):
-        if chain.run not in digests:
+        if chain.run not in kept:
             remove_chain(compute, chain)
 
 
-def begin_chain(compute: Quorate, chain: Chain, fitted: Draft) -> None:
+def list_outdated_runs(batch: Batch, packages: str) -> set[str]:
+    """Return the digests of the runs that have ended, but whose chains cannot give their results again. These have had
+    other `packages`, or a command was interrupted after it had removed them."""
+    outdated = set()
+    for run in batch.list_runs():
+        chain = Chain(batch, run.digest)
+        if chain.read_packages() != packages if chain.is_finished() else run.state == "done":
+            outdated.add(run.digest)
+    return outdated
+
+
+def begin_chain(compute: Quorate, chain: Chain, fitted: Draft, packages: str) -> None:
     """Upload the large inputs of segment 1, and store its draft. The chain then no longer needs the user's files."""
-    chain.begin(compute.hold_inputs(fitted, chain.data_prefix + INPUTS))
+    chain.begin(compute.hold_inputs(fitted, chain.data_prefix + INPUTS), packages)
 
 
 def remove_chain(compute: Quorate, chain: Chain) -> None:
@@ -85,6 +105,18 @@ def _release_data(compute: Quorate, chain: Chain, kept: Sequence[str]) -> None:
             compute.remove_data(name)
 
 
+def _hold_state(compute: Quorate, view: JobView, name: str) -> DataSet:
+    """Return the large files of a segment's result as the data set `name`. Raises _LostStateError."""
+    try:
+        return compute.add_result_data(view.job, name)
+    except (errors.NotFinished, errors.BadCommitment, errors.ResultGone) as error:
+        # An absent member may return with the files, or with the true list of chunks. The feeder waits out this error.
+        if not isinstance(error, errors.ResultGone) and now_ms() < view.ended_ms + STATE_WAIT_MS:
+            fix = "wait; an hour after its end, the segment goes to other providers"
+            raise errors.WorldError(error.message, field="result", fix=fix) from None
+        raise _LostStateError(error.message) from None
+
+
 class ChainDrafts:
     """Drafts the next segments of a batch's runs. `redraft` reads the user's files, for a chain that has not begun."""
 
@@ -97,6 +129,7 @@ class ChainDrafts:
         self.names = [run.digest for run in runs]
         self.files: Sequence[EachFile] = describe_files([run.file for run in runs]) if order.pattern else []
         self.settings = order.settings
+        self.packages: dict[int, str] = {}
         self.redraft = redraft
 
     def measure(self, place: int) -> int:
@@ -121,15 +154,28 @@ class ChainRuns(BatchRuns):
         """Put the chains that have begun first, so that none waits behind a run whose file the user has changed."""
         super()._restore(compute)
         begun = {chain.run for chain in list_chains(self._batch)}
-        self._waiting = deque(sorted(self._waiting, key=lambda part: self._drafts.names[part.places[0]] not in begun))
+        finished = {part.places[0] for part in self._waiting if self._drafts.chains[part.places[0]].is_finished()}
+        waiting = (part for part in self._waiting if part.places[0] not in finished)
+        self._waiting = deque(sorted(waiting, key=lambda part: self._drafts.names[part.places[0]] not in begun))
+        self._end_finished_runs(finished)
+
+    def _end_finished_runs(self, places: Collection[int]) -> None:
+        """End the runs whose chains have succeeded, but whose last jobs the node no longer knows."""
+        message = "the saved files of its chain were changed or moved, and the node no longer has them"
+        fix = "put them back, or pass --force to run and pay for all chains again"
+        error = errors.ResultGone(message, field="each", fix=fix) if self._drafts.files else None
+        for place in places:
+            latest = self._drafts.chains[place].find_latest()
+            assert latest is not None
+            self._batch.record_states([(place, "failed" if error else "done", latest.job, error)])
 
     def _fit(self, compute: Quorate, places: Sequence[int]) -> Fitted:
         chain = self._drafts.chains[places[0]]
-        # A finished chain needs a job only if its saved files were changed, and the node no longer has its result.
-        if self._drafts.files and (chain.is_finished() or not chain.exists()):
-            chain.forget()
-            first = steps.start_chain(self._drafts.redraft().draft(places), self._order.checkpoint_exit_code)
-            begin_chain(compute, chain, compute.fit(with_proof(first, self._order.proof)).draft)
+        if self._drafts.files and not chain.exists():
+            drafts = self._drafts.redraft()
+            first = rules.start_chain(drafts.draft(places), self._order.checkpoint_exit_code)
+            fitted = compute.fit(with_proof(first, self._order.proof))
+            begin_chain(compute, chain, fitted.draft, drafts.packages[places[0]])
         try:
             return super()._fit(compute, places)
         except errors.UnaffordableJob as error:
@@ -150,27 +196,43 @@ class ChainRuns(BatchRuns):
         latest = chain.find_latest()
         try:
             counts = (latest and latest.job == started.job) or self._add_segment(compute, chain, runs)
+        except _LostStateError as loss:
+            return self._replace_segment(compute, started, str(loss))
         except SEGMENT_ERRORS as error:
             self._results.endings[place] = Ending(None, error, started.job)
             self.ended_calls += 1
             return self._stop_chain(compute, chain, self._results.endings[place])
-        traces = []
+        outputs = []
         if counts:
             self._remove_old_state(compute, chain)
             if not chain.is_finished():
                 return [Part([place])]
         else:
-            traces.append(steps.make_trace(runs.elements[0], runs.logs[0], decode(runs.result.canonical(), Output)))
-        joined = steps.join_segments(runs.elements[0], [*chain.list_traces(), *traces])
+            outputs.append(
+                rules.build_segment_output(runs.elements[0], runs.logs[0], decode(runs.result.canonical(), Output))
+            )
+        joined = rules.join_segments(runs.elements[0], [*chain.list_outputs(), *outputs])
+        self._drafts.packages[place] = chain.read_packages()
         super()._accept(compute, started, runs._replace(elements=[joined.element]))
         for line in joined.list_notes():
             self._results.add_note(place, line)
         return [] if counts else self._stop_chain(compute, chain, self._results.endings[place])
 
+    def _replace_segment(self, compute: Quorate, started: StartedFiles, cause: str) -> list[Part]:
+        """Give a segment whose large files are lost to other providers, as often as the printed odds allow."""
+        with contextlib.suppress(errors.UnknownJob, errors.ResultGone):
+            compute.remove_large_files(started.job)
+        if started.part.retries < REDRAWS_MAX:
+            return self._redraw(started)
+        message = f"the providers did not deliver the state, even after {REDRAWS_MAX} further draws: {cause}"
+        fix = "run the same command again, which repeats the segment"
+        return self._failed(started, errors.JobFailed(message, field="result", fix=fix))
+
     def _add_segment(self, compute: Quorate, chain: Chain, runs: OpenedRuns) -> bool:
         """Store the segment with these results, and return False instead if its program has failed."""
         result, (element,), (log,) = runs
-        record, seen = steps.read_record(compute.origin_of(result.job), element, self._order.checkpoint_exit_code)
+        origin = compute.origin_of(result.job)
+        record, seen = rules.read_record(chain, origin, element, self._order.checkpoint_exit_code)
         record.require_complete(None)
         if not seen.ok:
             return False
@@ -182,32 +244,25 @@ class ChainRuns(BatchRuns):
                 message, field="link", fix="run the same command again, which repeats the segment"
             )
         output = decode(result.canonical(), Output)
-        state = steps.digest_state(element)
+        state = rules.digest_state(element)
         number = draft.segment
+        if not element.ok:
+            rules.require_progress(chain, state, output)
+        view = compute.status(result.job)
+        has_large = bool(result.large_files())
+        # The last segment too counts only once the node has its files, because the state before it is then removed.
+        data = _hold_state(compute, view, f"{chain.data_prefix}{number}") if has_large else None
         if element.ok:
             draft = dataclasses.replace(draft, input=b"", module=b"")
         else:
-            steps.require_progress(chain, state, output)
-            draft = self._draft_following(compute, chain, draft, result, output)
-        view = compute.status(result.job)
-        has_large = bool(result.large_files())
+            draft = draft_next_segment(draft, output, data)
+            require_voted_input(decode(draft.input, RunInput), vote)
+            chain.add_paths(element)
         row = SegmentRow(number, view.job, view.agreed, view.elapsed_ms, view.ended_ms, state, has_large, element.ok)
         is_saved_now = element.ok and bool(self._drafts.files)
-        trace = steps.make_trace(element, log, output)
-        chain.add(row, trace, compute.receipt(result.job), draft, None if is_saved_now else output)
+        printed = rules.build_segment_output(element, log, output)
+        chain.add(row, printed, compute.receipt(result.job), draft, None if is_saved_now else output)
         return True
-
-    def _draft_following(self, compute: Quorate, chain: Chain, draft: Draft, result: Result, output: Output) -> Draft:
-        """Return the segment after `draft`, once the node holds the large files of its `result` as a data set."""
-        state = None
-        if result.large_files():
-            try:
-                state = compute.add_result_data(result.job, f"{chain.data_prefix}{draft.segment}")
-            except errors.NotFinished as error:  # the providers may return, so the feeder waits instead of stopping
-                raise errors.WorldError(error.message, field="result") from None
-        following = draft_next_segment(draft, output, state)
-        require_voted_input(decode(following.input, RunInput), result.outcome.accepted)
-        return following
 
     def _remove_old_state(self, compute: Quorate, chain: Chain) -> None:
         """Remove what only earlier segments have needed. The latest result stays, for `quorate result`."""
@@ -220,7 +275,7 @@ class ChainRuns(BatchRuns):
         """Complete the error of a segment that has a result. Remove a chain without any state, so that the next command
         drafts it again with the user's current packages."""
         assert ending.error is not None
-        steps.name_segment(ending.error, chain.count_segments() + 1)
+        rules.name_segment(ending.error, chain.count_segments() + 1)
         if isinstance(ending.error, errors.UnsentFiles):  # `result` would accept that one job, and not continue
             ending.error.fix = ending.error.fix.replace("quorate result --skip-missing", "add --skip-missing")
         else:
@@ -230,7 +285,7 @@ class ChainRuns(BatchRuns):
         return []
 
     def _failed(self, started: StartedFiles, error: errors.QuorateError) -> list[Part]:
-        steps.name_segment(error, self._drafts.chains[started.part.places[0]].count_segments() + 1)
+        rules.name_segment(error, self._drafts.chains[started.part.places[0]].count_segments() + 1)
         if self._order.proof.replicas > 1 and (DISAGREE in error.message or isinstance(error, errors.RunTimeout)):
-            error.extend_fix(steps.COUNT_STEPS)
+            error.extend_fix(rules.COUNT_STEPS)
         return super()._failed(started, error)

@@ -14,10 +14,11 @@ from typing import NamedTuple
 from quorate import errors
 from quorate.client.batches import batch_process
 from quorate.client.batches.records import ID_CHARACTERS, Batch
-from quorate.client.chains import steps
+from quorate.client.chains import rules
 from quorate.client.chains.store import Chain, SegmentRow, create_tables
 from quorate.client.draft import Draft
 from quorate.client.drafting.segment_drafts import draft_next_segment
+from quorate.client.drafting.unsent_files import RunAgain
 from quorate.client.each.file_drafts import FileDrafts
 from quorate.client.each.file_results import FileResults
 from quorate.client.each.file_runs import FileRuns, StartedFiles
@@ -42,7 +43,7 @@ class LocalEnd(NamedTuple):
 
     draft: Draft
     ran: RanHere
-    joined: steps.JoinedRun
+    joined: rules.JoinedRun
 
 
 @contextlib.contextmanager
@@ -57,28 +58,31 @@ def open_local_chain(identity: str, *, is_forced: bool) -> Iterator[Chain]:
     with batch_process.try_lock(batch) as lock:
         if lock is None:
             message = "another command is running this chain"
-            raise errors.WorldError(message, field=steps.FIELD, fix="wait until it ends, or interrupt it")
+            raise errors.WorldError(message, field=rules.FIELD, fix="wait until it ends, or interrupt it")
         create_tables(batch)
         chain = Chain(batch, name)
         if is_forced:
             chain.forget()
         try:
             yield chain
+        except RunAgain:  # a chain with the missing files replaces it
+            chain.forget()
+            raise
         finally:
             if not chain.count_segments():
                 shutil.rmtree(batch.folder, ignore_errors=True)
 
 
 def run_segments(
-    chain: Chain, asked: Draft, exit_code: int, run: Callable[[Draft], RanHere], review: Review
+    chain: Chain, asked: Draft, packages: str, exit_code: int, run: Callable[[Draft], RanHere], review: Review
 ) -> LocalEnd:
     """Run segments until the program succeeds or fails. The last is not stored, so deliver it first.
 
-    `review` raises an error for a segment that has lacked something.
+    `packages` is the digest that a new chain stores. `review` raises an error for a segment that has lacked something.
     """
-    terms = runnable_here(pack_for_this_machine(steps.start_chain(asked, exit_code)))
+    terms = runnable_here(pack_for_this_machine(rules.start_chain(asked, exit_code)))
     if not chain.count_segments():
-        chain.begin(terms)
+        chain.begin(terms, packages)
     while True:
         draft = with_machine_limits(_with_current_inputs(chain, chain.draft_next(terms), terms), chain.batch.folder)
         began_s = time.monotonic()
@@ -86,15 +90,15 @@ def run_segments(
             ran = run(draft)
             assert ran.output is not None
             (element,) = ran.elements
-            record, seen = steps.read_record(draft.origin, element, exit_code)
+            record, seen = rules.read_record(chain, draft.origin, element, exit_code)
             review(record, [seen])
             if element.ok or not seen.ok:
-                trace = steps.make_trace(element, ran.logs[0], ran.output)
-                return LocalEnd(draft, ran, steps.join_segments(element, [*chain.list_traces(), trace]))
+                printed = rules.build_segment_output(element, ran.logs[0], ran.output)
+                return LocalEnd(draft, ran, rules.join_segments(element, [*chain.list_outputs(), printed]))
             with contextlib.closing(ran):
                 _add_segment(chain, draft, ran, int(1000 * (time.monotonic() - began_s)))
         except errors.JobError as error:
-            raise steps.name_segment(error, draft.segment) from None
+            raise rules.name_segment(error, draft.segment) from None
 
 
 def _with_current_inputs(chain: Chain, draft: Draft, terms: Draft) -> Draft:
@@ -110,13 +114,14 @@ def _with_current_inputs(chain: Chain, draft: Draft, terms: Draft) -> Draft:
 def _add_segment(chain: Chain, draft: Draft, ran: RanHere, elapsed_ms: int) -> None:
     assert ran.output is not None
     (element,) = ran.elements
-    state = steps.digest_state(element)
-    steps.require_progress(chain, state, ran.output)
+    state = rules.digest_state(element)
+    rules.require_progress(chain, state, ran.output)
     folder = chain.folder / str(draft.segment)
     large = _store_large_files(element, folder)
     row = SegmentRow(draft.segment, "", 0, elapsed_ms, now_ms(), state, bool(large), is_last=False)
     following = draft_next_segment(draft, ran.output, local_state=large)
-    chain.add(row, steps.make_trace(element, ran.logs[0], ran.output), None, following, None)
+    chain.add_paths(element)
+    chain.add(row, rules.build_segment_output(element, ran.logs[0], ran.output), None, following, None)
     for older in set(chain.folder.glob("*")) - {folder}:
         shutil.rmtree(older, ignore_errors=True)
 
@@ -156,14 +161,21 @@ class LocalChainRuns(FileRuns):
     ) -> None:
         super().__init__(drafts, results, missing, show, is_forced=is_forced)
         self._exit_code = exit_code
+        self._packages = drafts.packages
         self._allows_arrays = False
 
     def _run_part_here(self, started: StartedFiles, run: Callable[[Draft], RanHere]) -> list[Part]:
         (place,) = started.part.places
 
         def run_chain(draft: Draft) -> RanHere:
-            end = run_segments(chain, draft, self._exit_code, run, lambda record, parts: record.require_complete(None))
-            for line in end.joined.list_notes():
+            packages = self._packages[place]
+            if chain.count_segments() and chain.read_packages() != packages:
+                self._packages[place] = chain.read_packages()
+                self._results.add_note(place, rules.KEPT_PACKAGES)
+            end = run_segments(
+                chain, draft, packages, self._exit_code, run, lambda record, parts: record.require_complete(None)
+            )
+            for line in (*chain.batch.list_unvoted_notes(), *end.joined.list_notes()):
                 self._results.add_note(place, line)
             return RanHere((end.joined.element,), (end.joined.log,), end.ran.fuel_used)
 

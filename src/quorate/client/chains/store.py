@@ -18,21 +18,27 @@ from quorate.client.batches.map_store import define_stored_draft, list_stored_fi
 from quorate.client.batches.records import Batch
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import DATA_BYTES_PER_MS
+from quorate.client.results.array_elements import Element
 from quorate.model.outcome import Receipt
 from quorate.model.runs.output import Output
+from quorate.model.runs.segments import can_be_state
 from quorate.model.serialization.codec import decode, encode
 
 SCHEMA = """
 PRAGMA auto_vacuum = FULL;
-CREATE TABLE IF NOT EXISTS chains (run TEXT PRIMARY KEY, draft BLOB NOT NULL, output BLOB);
+CREATE TABLE IF NOT EXISTS chains (run TEXT PRIMARY KEY, packages TEXT NOT NULL, draft BLOB NOT NULL, output BLOB);
 CREATE TABLE IF NOT EXISTS segments (
     run TEXT NOT NULL, number INTEGER NOT NULL, job TEXT NOT NULL, agreed INTEGER NOT NULL, elapsed_ms INTEGER NOT NULL,
     ended_ms INTEGER NOT NULL, state BLOB NOT NULL, has_large_files INTEGER NOT NULL, is_last INTEGER NOT NULL,
     PRIMARY KEY (run, number)
 );
-CREATE TABLE IF NOT EXISTS traces (
-    run TEXT NOT NULL, number INTEGER NOT NULL, trace BLOB NOT NULL, receipt BLOB, PRIMARY KEY (run, number)
+CREATE TABLE IF NOT EXISTS outputs (
+    run TEXT NOT NULL, number INTEGER NOT NULL, printed BLOB NOT NULL, receipt BLOB, PRIMARY KEY (run, number)
 );
+CREATE TABLE IF NOT EXISTS paths (
+    run TEXT NOT NULL, path TEXT NOT NULL, is_voted INTEGER NOT NULL, PRIMARY KEY (run, path)
+);
+CREATE INDEX IF NOT EXISTS paths_by_vote ON paths (is_voted);
 """
 TERMS = "terms"
 """The row of the table `chains` whose draft has the limits, the budget and the timeouts of the latest command."""
@@ -54,7 +60,7 @@ class SegmentRow(NamedTuple):
     is_last: bool
 
 
-class Trace(msgspec.Struct, frozen=True):
+class SegmentOutput(msgspec.Struct, frozen=True):
     """What a segment has left besides its files: its streams, a script's record, and the inputs that it removed."""
 
     stdout: bytes
@@ -78,23 +84,45 @@ class Chain:
         with self.batch.transaction() as database:
             return bool(database.execute("SELECT 1 FROM chains WHERE run = ?", (self.run,)).fetchone())
 
-    def begin(self, first: Draft) -> None:
-        """Store the draft of segment 1, whose program must have been chosen."""
+    def begin(self, first: Draft, packages: str = "") -> None:
+        """Store the draft of segment 1, whose program must have been chosen, and the digest of its `packages`."""
         with self.batch.transaction() as database:
-            database.execute("REPLACE INTO chains VALUES (?, ?, NULL)", (self.run, _encode_draft(first)))
+            database.execute("REPLACE INTO chains VALUES (?, ?, ?, NULL)", (self.run, packages, _encode_draft(first)))
 
-    def add(self, row: SegmentRow, trace: Trace, receipt: Receipt | None, draft: Draft, output: Output | None) -> None:
+    def read_packages(self) -> str:
+        """Return the digest of the packages with which the chain began, or "" if it has not begun."""
+        with self.batch.transaction() as database:
+            row = database.execute("SELECT packages FROM chains WHERE run = ?", (self.run,)).fetchone()
+        return str(row[0]) if row else ""
+
+    def add_paths(self, element: Element) -> None:
+        """Record the paths of the files that a segment has written before it asked for another."""
+        rows = [(self.run, path, True) for path in element.files]
+        if rest := element.unchecked:
+            rows += [(self.run, path, False) for path in (*rest.files, *rest.omitted) if can_be_state(path)]
+        with self.batch.transaction() as database:
+            database.executemany("INSERT OR IGNORE INTO paths VALUES (?, ?, ?)", rows)
+
+    def list_written_paths(self) -> list[str]:
+        """Return the paths that have been part of the state, even if a later segment has removed them."""
+        with self.batch.transaction() as database:
+            rows = database.execute("SELECT path FROM paths WHERE run = ? AND is_voted", (self.run,))
+            return [path for (path,) in rows]
+
+    def add(
+        self, row: SegmentRow, printed: SegmentOutput, receipt: Receipt | None, draft: Draft, output: Output | None
+    ) -> None:
         """Store a segment, with its `output` and the `draft` of the next one in place of the earlier ones."""
-        stored_trace = (self.run, row.number, msgspec.msgpack.encode(trace), encode(receipt) if receipt else None)
-        state = (self.run, _encode_draft(draft), encode(output) if output else None)
+        stored_output = (self.run, row.number, msgspec.msgpack.encode(printed), encode(receipt) if receipt else None)
+        state = (_encode_draft(draft), encode(output) if output else None, self.run)
         with self.batch.transaction() as database:
             database.execute("INSERT INTO segments VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)", (self.run, *row))
-            database.execute("INSERT INTO traces VALUES (?, ?, ?, ?)", stored_trace)
-            database.execute("REPLACE INTO chains VALUES (?, ?, ?)", state)
+            database.execute("INSERT INTO outputs VALUES (?, ?, ?, ?)", stored_output)
+            database.execute("UPDATE chains SET draft = ?, output = ? WHERE run = ?", state)
 
     def forget(self) -> None:
         with self.batch.transaction() as database:
-            for table in ("chains", "segments", "traces"):
+            for table in ("chains", "segments", "outputs", "paths"):
                 database.execute(f"DELETE FROM {table} WHERE run = ?", (self.run,))
         shutil.rmtree(self.folder, ignore_errors=True)
 
@@ -142,14 +170,14 @@ class Chain:
         more_bytes = _measure_data(draft) - _measure_data(terms)
         return draft.with_longer_transfer(more_bytes // DATA_BYTES_PER_MS) if more_bytes > 0 else draft
 
-    def list_traces(self) -> list[Trace]:
+    def list_outputs(self) -> list[SegmentOutput]:
         with self.batch.transaction() as database:
-            rows = database.execute("SELECT trace FROM traces WHERE run = ? ORDER BY number", (self.run,))
-            return [msgspec.msgpack.decode(trace, type=Trace) for (trace,) in rows]
+            rows = database.execute("SELECT printed FROM outputs WHERE run = ? ORDER BY number", (self.run,))
+            return [msgspec.msgpack.decode(printed, type=SegmentOutput) for (printed,) in rows]
 
     def read_receipts(self) -> Iterator[Receipt]:
         """Yield the receipts one at a time, so that a slow reader does not keep the feeder from the database."""
-        query = "SELECT receipt FROM traces WHERE run = ? AND number = ?"
+        query = "SELECT receipt FROM outputs WHERE run = ? AND number = ?"
         for number in range(1, self.count_segments() + 1):
             with self.batch.transaction() as database:
                 (receipt,) = database.execute(query, (self.run, number)).fetchone()

@@ -147,6 +147,8 @@ class FileDrafts:
         for file in files:
             self._require_room(file)
         self.settings = digest_settings(template)
+        self.packages: dict[int, str] = {}
+        """The digest of the packages of each run that is a chain, whose name omits them."""
         self._submitted_settings: str | None = None
 
     @cached_property

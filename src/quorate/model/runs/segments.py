@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from quorate.errors import InvalidField, MalformedBytes, TooLarge
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.job_parts.dataset import DATA_FILES_MAX, JOB_SETS_MAX, DataFile, DataSet
-from quorate.model.runs.large_files import LargeFile, read_large_files
+from quorate.model.runs.large_files import read_large_files
 from quorate.model.runs.output import Output
 from quorate.model.runs.trap import RunStatus
 from quorate.model.runs.workspace import FILES_MAX, PACKAGES, RunInput, Segment
@@ -31,14 +31,9 @@ def can_be_state(path: str) -> bool:
     return not f"{path}/".startswith(PACKAGES)
 
 
-def list_large_state(output: Output) -> tuple[LargeFile, ...]:
-    """Return the large files of a segment's result, in the order of their data set. Raises MalformedBytes."""
-    return read_large_files(output.files)
-
-
 def list_state(output: Output) -> tuple[str, ...]:
     """Return the sorted paths of the small and large files that pass to the next segment. Raises MalformedBytes."""
-    paths = [*(file.path for file in output.files), *(file.path for file in list_large_state(output))]
+    paths = [*(file.path for file in output.files), *(file.path for file in read_large_files(output.files))]
     return tuple(sorted(filter(can_be_state, paths)))
 
 
@@ -103,7 +98,7 @@ def _hide_files(data: DataSet, stays: Callable[[str], bool]) -> DataSet:
 
 
 def _require_listed(state: DataSet, output: Output) -> None:
-    if state.files != tuple(DataFile(file.path, file.size_bytes) for file in list_large_state(output)):
+    if state.files != tuple(DataFile(file.path, file.size_bytes) for file in read_large_files(output.files)):
         raise MalformedBytes("the data set of the state has other files than the segment's result", field="result")
 
 

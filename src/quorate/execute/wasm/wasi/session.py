@@ -102,7 +102,8 @@ class WasiSession:
                 # A chain must not go on without its files.
                 if not exit_code or (segment and asks_for_next(segment, status, exit_code)):
                     status = stop.status
-        if last_line := remark if status is RunStatus.SUCCESS else self.hint:
+        has_succeeded = status is RunStatus.SUCCESS or (segment and asks_for_next(segment, status, exit_code))
+        if last_line := remark if has_succeeded else self.hint:
             streams.remark(last_line)
         # Free the files now, because the traceback of a trap may keep this session alive for a while.
         self.tree.forget()

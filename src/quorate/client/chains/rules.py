@@ -3,6 +3,7 @@ counts, and how the segments add up to one result."""
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import os
 import secrets
@@ -12,8 +13,9 @@ from typing import Any, NamedTuple
 import msgspec
 
 from quorate import errors
-from quorate.client.chains.store import Chain, Trace
+from quorate.client.chains.store import Chain, SegmentOutput
 from quorate.client.draft import Draft
+from quorate.client.drafting.runtime_choice import packed_draft, unchosen_variants
 from quorate.client.drafting.segment_drafts import draft_first_segment
 from quorate.client.each.file_drafts import hash_file
 from quorate.client.records.draft_origin import Origin
@@ -24,7 +26,7 @@ from quorate.crypto.digests import KEY_BYTES, digest
 from quorate.execute.containers.task import split_off_image
 from quorate.files.file_formatting import some
 from quorate.model.runs.output import Output
-from quorate.model.runs.segments import can_be_state
+from quorate.model.runs.segments import can_be_state, list_folders_above
 from quorate.model.runs.trap import RunStatus
 from quorate.model.runs.workspace import PACKAGES, RunInput
 from quorate.model.serialization.codec import decode, encode
@@ -35,6 +37,7 @@ COUNT_STEPS = (
     "checkpoints by wall time cannot be voted on, because each provider stops at another step; stop after a counted "
     "number of steps, as docs/guides/jobs/long-work.md shows"
 )
+KEPT_PACKAGES = "an unfinished chain keeps the runtime and packages that it began with; --force begins again"
 CHANGEABLE_OPTIONS = frozenset(
     {
         *("hours", "run_seconds", "memory_mib", "fuel", "output_kib", "storage_mib", "bandwidth_kib", "budget"),
@@ -62,7 +65,7 @@ class JoinedRun(NamedTuple):
 def identify_chain(draft: Draft, words: Sequence[str], typed: Mapping[str, Any]) -> Digest:
     """Return a digest of what a chain computes: its program, inputs and `typed` options, but not its limits.
 
-    It omits the versions of a script's packages, or a new release of one would discard the work of a week.
+    It omits a script's packages (see `digest_packages`), or a new release of one would discard the work of a week.
     """
     is_script = bool(draft.origin and draft.origin.script)
     options = {name: value for name, value in typed.items() if name not in CHANGEABLE_OPTIONS}
@@ -84,22 +87,42 @@ def identify_chain(draft: Draft, words: Sequence[str], typed: Mapping[str, Any])
     )
 
 
+def digest_packages(draft: Draft) -> str:
+    """Return a digest of a script's runtime, its packages and the user's libraries, or "" for any other program.
+
+    It does not depend on the providers, so pass the draft before it is fitted.
+    """
+    if not (draft.origin and draft.origin.script):
+        return ""
+    if (lanes := unchosen_variants(draft)) and not lanes.packing.choices:
+        for lane in (lanes.native, lanes.webassembly):
+            with contextlib.suppress(errors.UserError):  # fitting reports it if neither runtime can run the script
+                draft = packed_draft(draft, lane.pack())
+                break
+    workspace = decode(draft.input, RunInput).workspace
+    files = [file for file in workspace.files if file.path.startswith(PACKAGES) and file.path != workspace.name]
+    return digest("draft", *draft.modules, msgspec.msgpack.encode(files)).hex()
+
+
 def start_chain(draft: Draft, exit_code: int) -> Draft:
     """Return the draft as segment 1 of a chain with a new key. Raises a UserError if it cannot be one."""
     return draft_first_segment(draft, exit_code, secrets.token_bytes(KEY_BYTES))
 
 
-def read_record(origin: Origin | None, element: Element, exit_code: int) -> tuple[RunRecord, Element]:
+def read_record(chain: Chain, origin: Origin | None, element: Element, exit_code: int) -> tuple[RunRecord, Element]:
     """Return the record with which to check that a segment had all its files, and the run as that check must see it.
 
-    Asking for another segment is no failure. A file that the user has made since the chain began is not missing.
+    Asking for another segment is no failure. A file that the chain itself has written is not missing if the user has
+    got a copy since the chain began, as by saving its state. The inputs that it has removed count as sent anyway.
     """
     if (element.status, element.exit_code) == (RunStatus.NONZERO_EXIT, exit_code):
         element = dataclasses.replace(element, status=RunStatus.SUCCESS)
     if origin is not None:
         unsent = (one for one in RunRecord(origin, [element]).unsent() if one.path)
-        later = [one.path for one in unsent if _is_newer(one.source, origin)]
-        origin = msgspec.structs.replace(origin, sent=(*origin.sent, *later))
+        if later := {one.path for one in unsent if _is_newer(one.source, origin)}:
+            written = {*chain.list_written_paths(), *element.files}
+            own = written.union(*map(list_folders_above, written))
+            origin = msgspec.structs.replace(origin, sent=(*origin.sent, *(later & own)))
     return RunRecord(origin, [element]), element
 
 
@@ -130,21 +153,21 @@ def require_progress(chain: Chain, state: bytes, output: Output) -> None:
     raise errors.JobFailed(message, field=FIELD, fix=fix)
 
 
-def make_trace(element: Element, log: bytes, output: Output) -> Trace:
+def build_segment_output(element: Element, log: bytes, output: Output) -> SegmentOutput:
     stdout = element.unchecked.output if element.unchecked else element.written
-    return Trace(stdout, log, element.record, tuple(filter(can_be_state, output.removed)))
+    return SegmentOutput(stdout, log, element.record, tuple(filter(can_be_state, output.removed)))
 
 
-def join_segments(element: Element, traces: Sequence[Trace]) -> JoinedRun:
-    """Return the latest segment's `element` with all that the segments with these `traces` have printed."""
-    stdout = b"".join(trace.stdout for trace in traces)
-    log = b"".join(trace.log for trace in traces)
-    element = dataclasses.replace(element, record=b"".join(dict.fromkeys(trace.record for trace in traces)))
+def join_segments(element: Element, outputs: Sequence[SegmentOutput]) -> JoinedRun:
+    """Return the latest segment's `element` with all that the segments with these `outputs` have printed."""
+    stdout = b"".join(printed.stdout for printed in outputs)
+    log = b"".join(printed.log for printed in outputs)
+    element = dataclasses.replace(element, record=b"".join(dict.fromkeys(printed.record for printed in outputs)))
     if element.unchecked:
         element = dataclasses.replace(element, unchecked=dataclasses.replace(element.unchecked, output=stdout, log=log))
     else:
         element = dataclasses.replace(element, written=stdout)
-    removed = {path for trace in traces for path in trace.removed}.difference(element.files)
+    removed = {path for printed in outputs for path in printed.removed}.difference(element.files)
     return JoinedRun(element, log, tuple(sorted(removed)))
 
 

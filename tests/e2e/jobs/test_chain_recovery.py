@@ -1,0 +1,269 @@
+"""A chain gives no stale result, and survives lost states, false links and interrupted commands."""
+
+from __future__ import annotations
+
+import json
+import os
+import shlex
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from tests.support.networks.network import QUICK_REFUNDS, Network, running
+from tests.support.programs.native import native_visible
+from tests.support.programs.scripts import write
+from tests.support.terminal import cli_for
+
+from quorate import errors
+from quorate.api.error_codes import exit_code
+from quorate.cli.jobs import batch_feeder, chain_commands
+from quorate.client.batches import batch_process
+from quorate.client.batches.records import Batch, list_batches
+from quorate.client.batches.terms import REDRAWS_MAX
+from quorate.client.blocking import Quorate
+from quorate.client.chains import chain_runs, local_chains, rules
+from quorate.client.chains.store import list_chains
+from quorate.client.drafting import segment_drafts
+from quorate.model.units import MIB
+
+pytestmark = pytest.mark.slow
+
+STEP = """import os, sys
+step = int(open("step").read()) + 1 if os.path.exists("step") else 1
+open("step", "w").write(str(step))
+"""
+READS_LATER = """name = bytes([99, 102, 103]).decode()  # drafting must not see this name
+if step == 2: print(open(name).read() if os.path.exists(name) else "default")"""
+END = "\nsys.exit(0 if step == 2 else 85)\n"
+LARGE = STEP + f"open('big', 'ab').write(b'x' * {5 * MIB}); print(os.path.getsize('big'))" + END
+LARGE_AT_THE_END = LARGE.replace(END, f"\nif step == 2: open('last', 'wb').write(bytes({65 * MIB})){END}")
+SMALL = "--checkpoint-exit-code 85 --runtime python-small"
+NATIVE = "--checkpoint-exit-code 85 --runtime native"
+AWAY = "--proof trust"
+
+
+@pytest.fixture(scope="module")
+def network() -> Iterator[Network]:
+    with native_visible("python-small"), running(2, windows=QUICK_REFUNDS) as started:
+        yield started
+
+
+def feed(batch: Batch, lock: object) -> None:
+    batch_feeder._work(batch)
+    if not batch_process.is_wanted(batch):
+        batch.update_activity(state="cancelled")
+
+
+@pytest.fixture
+def typed(network, capfd, monkeypatch, tmp_path):
+    """Return a function that runs a command and checks its exit code. A feeder runs inside the command that starts it,
+    so that a test can replace what it calls."""
+    (tmp_path / "project").mkdir()
+    monkeypatch.chdir(tmp_path / "project")
+    monkeypatch.setattr(local_chains, "cache_folder", lambda: tmp_path / "cache")
+    monkeypatch.setattr(batch_process, "start_feeder", feed)
+    monkeypatch.setattr(batch_process, "await_start", lambda batch, feeder: None)
+    monkeypatch.setattr(batch_feeder, "RETRY_S", 0)
+    write({"job.py": STEP + "print(step)" + END})
+    cli = cli_for(capfd, monkeypatch, network.home)
+
+    def run(line: str, error: type[errors.QuorateError] | None = None):
+        done = cli(*shlex.split(line))
+        assert done.code == (exit_code(error("")) if error else 0), done
+        return done
+
+    return run
+
+
+def find_latest_batch() -> Batch:
+    return next(batch for batch in list_batches() if batch.read_order().directory == os.getcwd())
+
+
+def count_jobs() -> int:
+    return len(find_latest_batch().read_payments())
+
+
+def interrupt_after_one_segment(patch: pytest.MonkeyPatch) -> None:
+    """Cancel a chain at providers, or stop a local one, once it has stored a segment."""
+    add = chain_runs.Chain.add
+
+    def add_and_stop(chain, *rest):
+        add(chain, *rest)
+        if not chain.batch.exists():
+            raise errors.JobCancelled("interrupted")
+        (chain.batch.folder / batch_process.CANCEL_FILE).touch()
+
+    patch.setattr(chain_runs.Chain, "add", add_and_stop)
+
+
+def forget_jobs(patch: pytest.MonkeyPatch) -> None:
+    def refuse(compute, job):
+        raise errors.UnknownJob("the node has no such job")
+
+    for name in ("status", "result"):
+        patch.setattr(Quorate, name, refuse)
+
+
+def test_a_file_that_a_later_segment_has_lacked_never_counts_as_sent(typed, monkeypatch, tmp_path):
+    write({"job.py": STEP + READS_LATER + END, "cfg": "mine"})
+    line = f"run --here {SMALL} --send-needed --out ../out job.py"
+    with monkeypatch.context() as patch:
+        interrupt_after_one_segment(patch)
+        typed(line, errors.JobCancelled)
+    Path("cfg").touch()
+    assert typed(line).out == "mine\n"
+    assert not list(tmp_path.glob("cache/chains/*"))
+
+
+def test_a_chain_at_providers_is_removed_when_one_with_more_files_replaces_it(typed):
+    write({"job.py": STEP + READS_LATER + END, "cfg": "mine"})
+    assert typed(f"run {AWAY} {SMALL} --send-needed --out ../out job.py").out == "mine\n"
+    batches = [batch for batch in list_batches() if batch.read_order().directory == os.getcwd()]
+    assert sorted(batch.read_progress().chain.done for batch in batches) == [0, 2]
+
+
+def test_a_saved_copy_of_a_file_that_the_chain_has_written_is_not_missing(typed, monkeypatch):
+    scratch = "name = bytes([116, 109, 112]).decode()\nif step == 1: open(name, 'w').close()\n"
+    scratch += "if step == 2: os.remove(name); print(os.path.exists(name))"
+    write({"job.py": STEP + scratch + END})
+    add_segment = local_chains._add_segment
+
+    def add_and_save(*arguments):
+        add_segment(*arguments)
+        write({"tmp": ""})
+
+    monkeypatch.setattr(local_chains, "_add_segment", add_and_save)
+    done = typed(f"run --here {SMALL} --send-needed --out ../out job.py")
+    assert (done.out, "again" in done.err) == ("False\n", False)
+
+
+@pytest.mark.parametrize(
+    "mode", [AWAY, f"{AWAY} --away --each 'in/*'", "--here --each 'in/*'"], ids=["single", "each", "each here"]
+)
+def test_other_packages_continue_a_cancelled_chain_and_repeat_a_finished_one(typed, monkeypatch, tmp_path, mode):
+    write({"job.py": STEP + "import own; open('seen', 'a').write(own.VALUE)" + END, "in/a": ""})
+    library = tmp_path / "environment/lib/python3.12/site-packages"
+    metadata = {"METADATA": "Name: own\nVersion: 1\n", "RECORD": "own.py,,\n", "top_level.txt": "own\n"}
+    write({str(library / "own-1.dist-info" / name): text for name, text in metadata.items()})
+    write({str(library / "own.py"): "VALUE = 'a'", str(tmp_path / "environment/pyvenv.cfg"): "version = 3.12.0\n"})
+    monkeypatch.setenv("VIRTUAL_ENV", str(tmp_path / "environment"))
+    line = f"run {SMALL} {mode} --out ../out job.py"
+    with monkeypatch.context() as patch:
+        interrupt_after_one_segment(patch)
+        typed(line, errors.JobCancelled)
+    write({str(library / "own.py"): "VALUE = 'bb'"})
+    assert rules.KEPT_PACKAGES in " ".join(typed(line).err.split())
+    (seen,) = tmp_path.glob("out/**/seen")
+    assert seen.read_text() == "aa"
+    typed(line)
+    assert seen.read_text() == "bbbb"
+    if AWAY in mode:
+        typed(line)
+        assert count_jobs() == 4
+
+
+def test_a_local_chain_stores_a_large_state_and_notes_other_packages(typed, monkeypatch, tmp_path):
+    write({"job.py": LARGE})
+    line = f"run --here {NATIVE} --out ../out job.py"
+    with monkeypatch.context() as patch:
+        interrupt_after_one_segment(patch)
+        patch.setattr(rules, "digest_packages", lambda draft: "older")
+        typed(line, errors.JobCancelled)
+    assert [path.stat().st_size for path in tmp_path.glob("cache/chains/*/*/1/*")] == [5 * MIB]
+    done = typed(line)
+    assert done.out.split() == [str(5 * MIB), str(10 * MIB)]
+    assert "resumed" in done.err
+    assert rules.KEPT_PACKAGES in " ".join(done.err.split())
+
+
+def test_a_state_is_waited_for_then_drawn_again_and_at_last_released(typed, monkeypatch):
+    write({"job.py": LARGE_AT_THE_END})
+    add_result_data = Quorate.add_result_data
+    faults = [errors.NotFinished, errors.BadCommitment, errors.ResultGone]
+    asked = []
+
+    def fail_at_first(compute, job, name):
+        asked.append(job)
+        if faults:
+            raise faults.pop(0)("no state")
+        return add_result_data(compute, job, name)
+
+    monkeypatch.setattr(Quorate, "add_result_data", fail_at_first)
+    assert typed(f"run {AWAY} {NATIVE} --out ../out job.py").out.split() == [str(5 * MIB), str(10 * MIB)]
+    assert (len(set(asked[:3])), len(set(asked)), count_jobs()) == (1, 3, 3)
+    with chain_commands.connect() as compute:
+        assert not [data for data in compute.list_data() if find_latest_batch().id in data.name]
+        with pytest.raises(errors.ResultGone):
+            add_result_data(compute, asked[3], "first")
+
+
+def test_a_state_that_never_arrives_ends_the_chain_after_its_redraws(typed, monkeypatch):
+    def stall(compute, job, name):
+        raise errors.NotFinished("its providers list different chunks")
+
+    write({"job.py": LARGE})
+    monkeypatch.setattr(Quorate, "add_result_data", stall)
+    monkeypatch.setattr(chain_runs, "STATE_WAIT_MS", 0)
+    assert "did not deliver the state" in typed(f"run {AWAY} {NATIVE} job.py", errors.JobFailed).err
+    assert count_jobs() == 1 + REDRAWS_MAX
+
+
+def test_an_expired_large_state_says_what_still_works(typed, monkeypatch):
+    write({"job.py": LARGE_AT_THE_END})
+    line = f"run {AWAY} {NATIVE} --out ../out job.py"
+    with monkeypatch.context() as patch:
+        interrupt_after_one_segment(patch)
+        typed(line, errors.JobCancelled)
+        forget_jobs(patch)
+        assert "still continues" in typed(f"result {find_latest_batch().id}", errors.ResultGone).err
+    typed(line)
+    forget_jobs(monkeypatch)
+    refused = typed(line, errors.ResultGone).err
+    assert "--force" in refused
+    assert "has its result already" not in refused
+
+
+def test_a_finished_chain_whose_files_were_moved_is_not_paid_again(typed, monkeypatch):
+    write({"in/a": ""})
+    line = f"run {AWAY} {SMALL} --away --each 'in/*' job.py"
+    typed(line)
+    Path("elements/a/step").rename("../step")
+    with monkeypatch.context() as patch:
+        forget_jobs(patch)
+        assert "--force" in typed(line, errors.ResultGone).err
+    (receipt,) = json.loads(typed(f"receipt {find_latest_batch().id} --json").out)["receipts"]
+    assert (receipt["segments"], count_jobs()) == (2, 2)
+    Path("../step").rename("elements/a/step")
+    typed(line)
+
+
+def test_a_chain_that_an_interrupted_force_has_removed_runs_again(typed):
+    line = f"run {AWAY} {SMALL} --out ../out job.py"
+    typed(line)
+    (chain,) = list_chains(find_latest_batch())
+    chain.forget()
+    typed(f"result {chain.batch.id}", errors.ResultGone)
+    assert typed(line).out == "1\n2\n"
+
+
+@pytest.mark.parametrize("module", [chain_runs, segment_drafts], ids=["start", "next"])
+def test_a_segment_whose_link_has_another_input_is_not_stored(typed, monkeypatch, module):
+    monkeypatch.setattr(module, "tag_input", lambda given: bytes(32))
+    assert "in segment 1" in typed(f"run {AWAY} {SMALL} job.py", errors.BadCommitment).err
+    assert find_latest_batch().read_progress().chain.done == 0
+
+
+@pytest.mark.parametrize("place", [AWAY, "--here"])
+def test_one_note_names_the_files_that_do_not_pass_on(typed, place):
+    write({"job.py": STEP + "open('restart' if step == 1 else 'final', 'w').write('x')" + END})
+    shown = [typed(f"run {place} {NATIVE} --vote-on step --out ../out job.py")]
+    if place == AWAY:
+        shown += [typed(f"{command} {find_latest_batch().id}") for command in ("status", "result --out ../again")]
+    for done in shown:
+        assert " ".join(done.err.split()).count("because no --vote-on matches them: restart") == 1
+        assert "final" not in done.err
+
+
+def test_webassembly_says_that_links_do_not_pass_on(typed):
+    write({"job.py": STEP + "if step == 1: os.symlink('step', 'latest')" + END})
+    assert "symbolic links such as" in typed(f"run --here {SMALL} --out ../out job.py").err
