@@ -15,7 +15,6 @@ from typing import IO, Any
 import msgspec
 
 from quorate.errors import MalformedBytes, UnreadableFile
-from quorate.files.file_formatting import plural
 from quorate.model.job import JobCore
 from quorate.model.outcome import Receipt
 from quorate.model.units import Digest, digest_named
@@ -250,7 +249,8 @@ class _Chain:
             votes = f"UNCHECKED from segment {self._unchecked_from} on, because no two providers agreed on that one"
         else:
             votes = "providers agreed on each"
-        return f"{plural(last, 'linked segment')}, of which the last {ending}; {votes}"
+        noun = "segment" if last == 1 else "segments"
+        return f"{last} linked {noun}, of which the last {ending}; {votes}"
 
     def report(self) -> ChainCheck:
         """Return the report on the chain, once all its receipts have passed."""

@@ -116,7 +116,7 @@ def test_a_file_that_a_later_segment_has_lacked_never_counts_as_sent(typed, monk
 
 
 def test_a_chain_at_providers_is_removed_when_one_with_more_files_replaces_it(typed):
-    mention = "# Providers get cfg without a question only if the script mentions it.\n"
+    mention = "# Providers get 'cfg' without a question only if the script mentions it.\n"
     write({"job.py": mention + STEP + READS_LATER + END, "cfg": "mine"})
     assert typed(f"run {AWAY} {SMALL} --send-needed --out ../out job.py").out == "mine\n"
     batches = [batch for batch in list_batches() if batch.read_order().directory == os.getcwd()]
