@@ -294,6 +294,8 @@ def outcome_of(state: JobState) -> str:
 
 def doing(state: JobState) -> str:
     """Return a human-readable description of the job's current activity."""
+    if state.accepted and state.accepted.link and state.accepted.link.next:
+        return f"ended segment {state.value.core.segment} at a checkpoint"
     if state.accepted and state.state == "failed":
         return f"failed ({state.accepted.status.replace('_', ' ')})"
     if state.ended_ms:
