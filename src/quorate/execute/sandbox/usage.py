@@ -7,6 +7,7 @@ stops a jail that exceeds a limit. With `scratch.is_traced`, a ptrace tracer run
 from __future__ import annotations
 
 import contextlib
+import ctypes
 import os
 import re
 import resource
@@ -31,6 +32,9 @@ BUBBLEWRAP_PID = 2
 _HELD = re.compile(rb"\n(?:RssAnon|VmSwap):\s+(\d+)")  # a process's anonymous memory
 _SHARE = re.compile(rb"\n(?:Pss_Anon|SwapPss):\s+(\d+)")  # the same, with shared pages divided among their users
 _TABLES = re.compile(rb"\nVmPTE:\s+(\d+)")  # its page tables
+_PARENT = re.compile(rb"\nPid:\s+(\d+)\nPPid:\s+(\d+)")
+_KCMP = 312  # the system call kcmp(2) on x86-64, the only processor on which a sandbox runs
+_KCMP_VM = 1
 _SOCKETS = re.compile(rb"^sockets: used (\d+)")
 
 
@@ -120,7 +124,8 @@ class JailUsage:
         if roughly <= self._memory_bytes_max:
             return roughly
         # Forked processes share pages. Counting each page once is slow, so it is done only when it matters.
-        return beside + KIB * sum(_sum(_SHARE, _read(f"{thread}/smaps_rollup")) for thread in threads)
+        separate = (thread for thread, status in threads.items() if not _shares_memory_with_parent(status, pids))
+        return beside + KIB * sum(_sum(_SHARE, _read(f"{thread}/smaps_rollup")) for thread in separate)
 
 
 class TracedUsage(JailUsage):
@@ -172,6 +177,15 @@ def _find_living_thread(pid: int) -> tuple[str, bytes] | None:
             if _HELD.search(status := _read(f"{process}/task/{name}/status")):
                 return f"{process}/task/{name}", status
     return None
+
+
+def _shares_memory_with_parent(status: bytes, pids: list[int]) -> bool:
+    """Return whether a process has the address space of its parent, which is one of `pids`. That is so between vfork(2)
+    and the start of the new program, and counting it twice would stop some honest providers and not others."""
+    found = _PARENT.search(status)
+    if not found or int(found[2]) not in pids:
+        return False
+    return bool(ctypes.CDLL(None).syscall(_KCMP, int(found[1]), int(found[2]), _KCMP_VM, 0, 0) == 0)
 
 
 def _sum(pattern: re.Pattern[bytes], text: bytes) -> int:
