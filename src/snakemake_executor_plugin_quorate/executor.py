@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from snakemake.benchmark import BenchmarkRecord
+from snakemake.common import get_container_image
 from snakemake_interface_common.exceptions import WorkflowError
 from snakemake_interface_executor_plugins.executors.base import AbstractExecutor, SubmittedJobInfo
 from snakemake_interface_executor_plugins.settings import SharedFSUsage
@@ -52,7 +53,7 @@ class Executor(AbstractExecutor):
         super().__init__(workflow, logger)
         self._settings: ExecutorSettings = workflow.executor_settings or ExecutorSettings()
         self._said: set[str] = set()
-        self._unchecked = Records("unchecked")  # the outputs that no vote covers, or that follow from such outputs
+        self._unchecked = Records("unchecked")  # the files that no vote covers, or that depend on such files
         self._saved: dict[Any, tuple[Step, dict[str, list[str]]]] = {}
         self._pool = ThreadPoolExecutor(THREADS_MAX)
         self._umask = os.umask(0o077)
@@ -78,6 +79,10 @@ class Executor(AbstractExecutor):
         settings = self._settings
         if self.workflow.remote_execution_settings.immediate_submit:
             raise WorkflowError("Quorate needs a running Snakemake to save results; fix: omit --immediate-submit")
+        if self.workflow.remote_execution_settings.precommand:
+            raise WorkflowError("Quorate runs only the commands of rules; fix: omit --precommand")
+        if self.workflow.remote_execution_settings.container_image != get_container_image():
+            raise WorkflowError("Quorate does not use --container-image; fix: pass the image with --quorate-image")
         if set(self.workflow.storage_settings.shared_fs_usage) != set(SharedFSUsage.all()):
             raise WorkflowError("Quorate saves all results on this machine; fix: omit --shared-fs-usage")
         if not settings.budget > 0:
@@ -122,11 +127,6 @@ class Executor(AbstractExecutor):
         except (WorkflowError, quorate.QuorateError, OSError) as error:
             self.report_job_error(info, msg=f"{error}\n")
             return
-        for pattern in step.partial_patterns:
-            self._say(
-                f"rule {step.rule} may give another result than a local run, because {pattern} matches files that are "
-                "not sent; fix: declare them as inputs, or pass them with --quorate-files"
-            )
         is_unchecked = not step.is_voted or self._reads_unchecked(job, list(step.inputs.values()))
         job.register()  # if Snakemake is killed while it saves the outputs, they count as incomplete
         self.report_job_submission(info)
@@ -159,6 +159,8 @@ class Executor(AbstractExecutor):
         view = runner.run(step)
         result = compute.wait(view.job)
         receipt = results.save_receipt(compute, step, view.job)
+        for path in step.logs:  # a later run with another target no longer knows them as logs
+            self._unchecked.put(path, step.rule)
         printed = results.save_logs(compute, step, result)
         try:
             if result.refuted_by:
@@ -187,7 +189,8 @@ class Executor(AbstractExecutor):
 
     def _keep_large_files(self, runner: Runner, step: Step, result: quorate.Result) -> dict[str, list[str]]:
         """Make a data set of the result's large files. If that fails, later steps upload them instead."""
-        if result.large_files():
+        # An undeclared file was not saved, so it must not stand in for the local file of that name.
+        if result.large_files() and all(is_below(file.path, step.patterns) for file in result.large_files()):
             name = f"snakemake-{result.job[:12]}"
             with contextlib.suppress(quorate.QuorateError):
                 data = runner.compute.add_result_data(result.job, name)
@@ -245,7 +248,7 @@ class Executor(AbstractExecutor):
             is_tainted = job.is_local and job.output and self._reads_unchecked(job, [])
             paths += [str(path) for path in job.output if is_tainted or os.path.relpath(path) in unchecked]
         if paths := sorted(filter(os.path.exists, paths)):
-            self._say(f"UNCHECKED, because they come from one provider or follow from that: {_join_some(paths)}")
+            self._say(f"UNCHECKED, because they come from one provider or depend on such a file: {_join_some(paths)}")
 
     def shutdown(self) -> None:
         self._pool.shutdown()

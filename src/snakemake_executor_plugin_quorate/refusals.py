@@ -64,6 +64,8 @@ def _list_obstacles(job: Any) -> Iterator[tuple[str, str]]:
     for path in job.output:
         if PATTERN_CHARACTERS.intersection(os.path.relpath(path) if is_inside(path) else os.path.abspath(path)):
             yield f"writes {path}, and a vote cannot name a path with one of *?[]{{}}\\", "rename the file"
+        if os.path.isdir(path) and os.listdir(path) and not path.is_directory:  # the result would replace it
+            yield f"has the output {path}, which is an existing directory", "mark it with directory()"
         if is_flagged(path, "update"):
             yield f"updates {path} in place", ""
     for producer, paths in job.dag.dependencies[job].items():

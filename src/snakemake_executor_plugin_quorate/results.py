@@ -88,8 +88,7 @@ def require_success(step: Step, result: quorate.Result, printed: Printed) -> Non
     ending = f"exit code {result.exit_code}" if result.status == "nonzero_exit" else result.status.replace("_", " ")
     # One provider wrote these lines, so they must not reach the terminal as control characters.
     lines = [line[:200] for line in printed.content.decode(errors="replace").splitlines()[-LINES_SHOWN:]]
-    fix = "correct the command, which has no network; if it lacks a file, declare that input or pass --quorate-files "
-    fix += " ".join(step.unsent[:LINES_SHOWN]) or "PATH"
+    fix = "correct the command, which has no network; if it lacks a file, declare that input or pass --quorate-files"
     if result.status != "nonzero_exit":
         fix = LIMITS_FIX
     raise errors.JobFailed(f"the command ended with {ending}; {printed.path} ends with {lines!r}", fix=fix)

@@ -56,6 +56,14 @@ class Runner:
 
     def quote(self, step: Step, budget_micro: int | None = None) -> tuple[quorate.Draft, quorate.Quote]:
         """Build the step's job, and tell the user who can read its files. Raises QuorateError if it cannot start."""
+        draft, quote = self.compute.fit(self._build_draft(step, budget_micro))
+        if quote.error:
+            raise getattr(errors, quote.error, errors.JobFailed)(quote.detail)
+        for sentence in (WHAT_IS_SENT, *quote.who_sees):
+            self._say(sentence)
+        return draft, quote
+
+    def _build_draft(self, step: Step, budget_micro: int | None = None) -> quorate.Draft:
         data, covered = self._find_data_sets(step)
         files = []
         for name, path in step.inputs.items():
@@ -82,12 +90,7 @@ class Runner:
         builder.name(step.rule).resources(cpu_cores=step.threads, storage_bytes=step.disk_bytes)
         if budget_micro is not None:
             builder.budget(budget_micro)
-        draft, quote = self.compute.fit(builder.build())
-        if quote.error:
-            raise getattr(errors, quote.error, errors.JobFailed)(quote.detail)
-        for sentence in (WHAT_IS_SENT, *quote.who_sees):
-            self._say(sentence)
-        return draft, quote
+        return builder.build()
 
     def _find_data_sets(self, step: Step) -> tuple[list[str], set[str]]:
         """Return the data sets that can replace inputs, and those inputs. A job's providers get the key to a whole set,
@@ -128,7 +131,9 @@ class Runner:
             return ""
         with contextlib.suppress(errors.UnknownJob):
             view = self.compute.status(record["job"])
-            if record["digest"] == digest and (view.has_result or not view.ended):
+            # A tag in a registry may name another image by now.
+            is_same = record["digest"] == digest and self._build_draft(step).program.digest.hex() == view.program
+            if is_same and (view.has_result or not view.ended):
                 self._say(f"rule {step.rule} continues with job {view.job[:12]}")
                 with self._money:
                     self._held_micro[view.job] = view.price_max_micro
@@ -198,7 +203,7 @@ class Runner:
         try:
             while view is None:
                 if self.stopping.is_set():
-                    self.compute.cancel(job)
+                    self._cancel(job)
                     raise errors.Interrupted("Snakemake is stopping")
                 view = self._poll(job)
             return view
@@ -206,6 +211,12 @@ class Runner:
             with self._money:  # a job whose end is unknown counts with all that it holds
                 held_micro = self._held_micro.pop(job)
                 self.paid_micro += view.paid_micro if view else held_micro
+
+    def _cancel(self, job: str) -> None:
+        try:
+            self.compute.cancel(job)
+        except quorate.QuorateError as error:
+            self._say(f"job {job[:12]} may still be running: {error.message}; fix: run quorate cancel {job[:12]}")
 
     def _poll(self, job: str) -> quorate.JobView | None:
         try:

@@ -10,10 +10,12 @@ import re
 import shlex
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any
 
 from snakemake.resources import Resources
 
+from quorate.scripts.excluded_files import is_secret
 from snakemake_executor_plugin_quorate.commands import STEP_DIRECTORY, build_command, choose_tmpdir, name_shell
 from snakemake_executor_plugin_quorate.refusals import is_inside, list_unchecked_logs, refuse
 from snakemake_executor_plugin_quorate.settings import ExecutorSettings
@@ -34,8 +36,7 @@ class Step:
     """A container job. Local paths are relative to the working directory, unless they are outside it.
 
     `inputs` has the local path of each file by its path in the job, and `added` the files that the plugin has made.
-    `script` is the standard input of `shell`. `unsent` lists the local files that the rule mentions but does not send,
-    and `partial_patterns` the command's patterns that match such files.
+    `script` is the standard input of `shell`.
     """
 
     rule: str
@@ -52,8 +53,6 @@ class Step:
     inputs: dict[str, str] = field(default_factory=dict)
     added: dict[str, bytes] = field(default_factory=dict)
     script: str = ""
-    unsent: list[str] = field(default_factory=list, repr=False)
-    partial_patterns: list[str] = field(default_factory=list, repr=False)
 
     @property
     def name(self) -> str:
@@ -151,14 +150,7 @@ def build_step(job: Any, settings: ExecutorSettings, unchecked_logs: Collection[
     step = outline_step(job, settings)
     command = build_command(job)
     step.added = {**command.files, f"{STEP_DIRECTORY}/command": command.text.encode()}
-    paths = [path for top in job.input for path in _walk(str(top), takes_hidden=True)]
-    paths += [path for top in settings.files for path in _walk(top, takes_hidden=False)]
-    parameters = list(_list_strings(list(job.params)))
-    paths += [path for path in parameters if _is_workflow_file(job, path)]
-    # Few workflows declare their scripts as inputs. Hidden files may hold secrets, so a mention does not send them.
-    words = re.findall(r"[\w./+-]+", " ".join((command.text, *parameters)))
-    mentioned = sorted({word for word in words if _is_workflow_file(job, word)})
-    paths += [path for path in mentioned if not _is_hidden(job, path)]
+    paths = _select_paths(job, settings, command.text, set(unchecked_logs) - set(step.logs))
     directories = [choose_tmpdir(job), *filter(os.path.isdir, paths), *map(os.path.dirname, (*job.output, *job.log))]
     links = dict(command.links)
     for path in (*job.output, *job.log):
@@ -167,15 +159,37 @@ def build_step(job: Any, settings: ExecutorSettings, unchecked_logs: Collection[
             if os.path.relpath(path) in step.logs:  # through a link, a log is also returned if the command fails
                 links[path] = place_in_job(path)
     for path in filter(os.path.isfile, paths):
-        if os.path.relpath(path) not in unchecked_logs:
+        if os.path.relpath(path) not in step.logs:
             step.inputs[place_in_job(path)] = os.path.relpath(path) if is_inside(path) else os.path.abspath(path)
             if not is_inside(path):
                 links[path] = place_in_job(path)
     step.script = "\n".join(_write_script(job, directories, links)) + "\n"
-    known = {*step.inputs.values(), *step.outputs, *step.logs}
-    step.unsent = sorted({os.path.relpath(path) for path in mentioned if is_inside(path)} - known)
-    step.partial_patterns = list(_list_partial_patterns(command.text, set(map(os.path.relpath, known))))
+    known = set(map(os.path.relpath, (*step.inputs.values(), *step.outputs, *step.logs)))
+    for pattern in _list_partial_patterns(command.text, known):
+        fix = "declare them as inputs, pass them with --quorate-files"
+        raise refuse(job, f"has the pattern {pattern}, which matches files that are not sent", fix)
     return step
+
+
+def _select_paths(job: Any, settings: ExecutorSettings, command: str, other_logs: set[str]) -> list[str]:
+    """Return the files and directories to send. Raise WorkflowError if the rule names one that is withheld, because
+    its command might then succeed with another result."""
+    paths = [path for top in job.input for path in _walk(str(top), takes_hidden=True)]
+    for top in settings.files:
+        found = (path for path in _walk(top, takes_hidden=False) if os.path.relpath(path) not in other_logs)
+        paths += [path for path in found if path == top or not is_secret(Path(path), Path(top))]
+    chosen = set(map(os.path.relpath, paths))
+    # Few workflows declare their scripts as inputs.
+    parameters = list(_list_strings(list(job.params)))
+    words = {*parameters, *re.findall(r"[\w./+-]+", " ".join((command, *parameters)))}
+    for path in sorted(word for word in words if _is_workflow_file(job, word)):
+        if os.path.relpath(path) not in chosen and (_is_hidden(job, path) or is_secret(Path(path), Path())):
+            fix = f"let providers read it with --quorate-files {path}"
+            raise refuse(job, f"names {path}, which is hidden or may hold a secret", fix)
+        paths.append(path)
+    for path in sorted(other_logs.intersection(map(os.path.relpath, paths))):
+        raise refuse(job, f"reads {path}, a log on which nobody votes", "make that file an output of its rule")
+    return paths
 
 
 def _list_partial_patterns(command: str, known: set[str]) -> Iterator[str]:

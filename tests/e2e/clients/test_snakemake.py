@@ -129,7 +129,7 @@ def test_a_workflow_runs_with_a_vote_and_a_receipt_for_each_step(net: Network, f
 def test_the_files_that_a_command_names_are_sent(flow: Workflow) -> None:
     flow.write("scripts/join.sh", '#!/bin/bash\ncat "${1#*=}" "$2"\n')
     (flow.folder / "scripts/join.sh").chmod(0o755)
-    for path in ("first.txt", "second.txt", "unnamed.txt", ".keys/token", "../outside.txt"):
+    for path in ("first.txt", "second.txt", "../outside.txt"):
         flow.write(path, f"{path}\n")
     flow.write(
         "Snakefile",
@@ -138,13 +138,11 @@ def test_the_files_that_a_command_names_are_sent(flow: Workflow) -> None:
             output: "joined.txt"
             shell:
                 "scripts/join.sh --head=first.txt {workflow.basedir}/second.txt > {output}; "
-                "cat unnamed.* .keys/token ../outside.txt >> {output} || cat first.*"
+                "cat ../outside.txt >> {output} || cat first.*"
         """,
     )
-    printed = flow.run()
+    flow.run()
     assert flow.read("joined.txt") == "first.txt\nsecond.txt\n"
-    assert "because unnamed.* matches files that are not sent" in printed
-    assert "because first.*" not in printed
 
 
 def test_outputs_and_logs_may_be_outside_the_working_directory(flow: Workflow) -> None:
@@ -218,17 +216,17 @@ def test_failures_are_explained_and_unchecked_files_are_named(flow: Workflow) ->
         rule extra:
             output: "extra.out"
             retries: 1
-            shell: "cat .extra.txt > {output}"
+            shell: "cat $(echo .extra).txt > {output}"
         """,
     )
     printed = flow.run("--keep-going", "--quorate-unchecked", "first", "--quorate-local", "middle", exit_code=1)
-    assert "pass --quorate-files .extra.txt" in printed
+    assert "or pass --quorate-files" in printed
     assert "No such file" in printed
     assert sorted(view.name for view in flow.list_jobs()) == ["extra", "extra", "first", "last"]
     assert not (flow.folder / "side").exists()
     printed = flow.run("--quorate-local", "middle", "--quorate-files", ".extra.txt")
     assert flow.read("extra.out") == "more\n"
-    assert "follow from that: 'first.txt', 'last.txt', 'middle.txt'\n" in printed
+    assert "depend on such a file: 'first.txt', 'last.txt', 'middle.txt'\n" in printed
 
 
 def test_nothing_is_paid_for_refused_rules_or_beyond_the_budget(flow: Workflow) -> None:
@@ -269,6 +267,24 @@ def test_an_interrupt_cancels_and_a_killed_run_does_not_pay_again(flow: Workflow
     flow.run("--rerun-incomplete", "--config", "seconds=2")
     assert flow.read("out") == "done\n"
     assert len(flow.list_jobs()) == 2
+
+
+def test_an_undeclared_large_file_does_not_replace_a_later_input(flow: Workflow) -> None:
+    flow.write("reference", "the user's\n")
+    flow.write(
+        "Snakefile",
+        """
+        rule last:
+            input: "reference", "first"
+            output: "size"
+            shell: "wc -c < reference > {output}"
+        rule first:
+            output: "first"
+            shell: "head -c 70000000 /dev/zero > reference; echo > {output}"
+        """,
+    )
+    flow.run("--quorate-unchecked", "first")
+    assert flow.read("size") == "11\n"
 
 
 def test_a_large_file_stays_at_the_providers_while_it_is_unchanged(net: Network, flow: Workflow) -> None:

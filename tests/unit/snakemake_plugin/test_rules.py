@@ -18,8 +18,9 @@ from snakemake_interface_common.exceptions import WorkflowError
 
 import quorate
 from snakemake_executor_plugin_quorate import ExecutorSettings
+from snakemake_executor_plugin_quorate.executor import Executor
 from snakemake_executor_plugin_quorate.runner import Runner
-from snakemake_executor_plugin_quorate.steps import MIB, Step
+from snakemake_executor_plugin_quorate.steps import MIB, Step, build_step
 
 pytestmark = pytest.mark.slow
 
@@ -97,6 +98,41 @@ def test_all_rules_that_cannot_run_are_refused_at_once() -> None:
     for rule, cause in causes.items():
         assert f"rule {rule} cannot run on Quorate, because it {cause}" in message
     assert "rule logging cannot" not in message
+
+
+def test_an_existing_directory_is_never_replaced_by_a_file_output() -> None:
+    Path("res").mkdir()
+    Path("res/thesis.txt").touch()
+    rules = 'rule a:\n    output: "res", "b"\n    shell: "true"\n'
+    assert "has the output res, which is an existing directory" in fail_to_run(rules)
+
+
+@pytest.mark.parametrize(
+    ("command", "files", "expected"),
+    [
+        ("cat conf/plain.txt", [], ["conf/plain.txt"]),
+        ("true", ["conf"], ["conf/plain.txt"]),
+        ("cat conf/credentials.json", ["conf/credentials.json"], ["conf/credentials.json"]),
+        ("cat conf/*.txt", ["conf"], ["conf/plain.txt"]),
+        ("cat conf/credentials.json", ["conf"], "names conf/credentials.json, which is hidden or may hold a secret"),
+        ("[ -f .env ] && . .env", [], "names .env, which is hidden"),
+        ("cat conf/*.txt", [], "has the pattern conf/*.txt, which matches files that are not sent"),
+        ("cat conf/other.log", [], "reads conf/other.log, a log on which nobody votes"),
+    ],
+)
+def test_a_file_that_a_command_names_is_sent_or_the_rule_is_refused(
+    command: str, files: list[str], expected: list[str] | str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    Path("conf").mkdir()
+    for name in ("conf/plain.txt", "conf/credentials.json", "conf/other.log", ".env"):
+        Path(name).touch()
+
+    def report_inputs(executor: Executor) -> None:
+        (job,) = executor.dag.needrun_jobs()
+        raise WorkflowError(repr(sorted(build_step(job, executor._settings, {"conf/other.log"}).inputs)))
+
+    monkeypatch.setattr(Executor, "_check_rules", report_inputs)
+    assert str(expected) in fail_to_run(f'rule a:\n    output: "a"\n    shell: "{command}"\n', files=files)
 
 
 @pytest.mark.parametrize(
