@@ -89,6 +89,10 @@ int main(int count, char **words) {
         fork();
         fork();
         fill((void *)(10 << 20));
+    } else if (!strcmp(words[1], "borrows")) {
+        char *volatile held = malloc(20 << 20);
+        memset(held, 1, 20 << 20);
+        if (!vfork()) _exit(usleep(500000));
     } else if (!strcmp(words[1], "hides")) {
         prctl(PR_SET_DUMPABLE, 0);
         pthread_create(&thread, 0, fill, (void *)(40 << 20));

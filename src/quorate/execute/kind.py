@@ -54,6 +54,8 @@ class Guest(NamedTuple):
     engine: str = ""
     """The engine version in the agreement, if all members must use the same version."""
     bills_crashes_by_use: bool = False
+    is_single_run: bool = False
+    """Whether the job's proof method compares the result with that of no other run."""
 
     @property
     def run_input(self) -> RunInput:
@@ -277,7 +279,7 @@ class ProgramKind:
                 allows_large=self.allows_large(core.program),
                 bills_crashes_by_use=guest.bills_crashes_by_use,
                 engine=SECOND_ENGINE if core.program.needs_second_engine else FIRST_ENGINE,
-                returns_files_at_limit=bool(core.segment) and core.proof.is_single_run,
+                returns_files_at_limit=bool(core.segment) and guest.is_single_run,
             ),
             dependencies=tuple(dependencies),
             workspace=guest.workspace,

@@ -60,11 +60,6 @@ class Proof(Part, frozen=True):
                 fix="increase the threshold",
             )
 
-    @property
-    def is_single_run(self) -> bool:
-        """Whether the result is never compared with that of another run, unless a jury is called."""
-        return self.replicas == 1 and self.method not in ("rerun", "spot")
-
 
 class Timeouts(Part, frozen=True):
     """The time limit of each phase, in milliseconds: match (until the escrow is open), transfer (until a member has

@@ -7,7 +7,6 @@ import msgspec
 from quorate.model.claim import Vote
 from quorate.model.demands import Proof
 from quorate.model.protocols import Since
-from quorate.model.runs.trap import RunStatus
 from quorate.model.serialization.codec import Part, Value
 from quorate.model.units import (
     COHORT_MAX,
@@ -49,7 +48,7 @@ class Dispute(Part, frozen=True):
     def is_refuted_by(self, vote: Vote) -> bool:
         """Return whether `vote` has another result. Log and fuel are ignored: a correct result never costs a bond."""
         # The only member of a segment may return its files when the fuel runs out, whereas a jury returns none.
-        if vote.link and len(self.members) == 1 and vote.status == RunStatus.OUT_OF_FUEL:
+        if vote.link and len(self.members) == 1 and vote.status == "out_of_fuel":
             return vote.status != self.status
         return (vote.status, vote.tag) != (self.status, self.tag)
 

@@ -6,7 +6,6 @@ order and completeness follow from the links that the members voted on (docs/spe
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from pathlib import Path
@@ -94,7 +93,7 @@ def encode_chain(receipts: Iterable[Receipt]) -> Iterator[bytes]:
             yield encode_compact_json(receipt) + b"\n"
 
 
-def verify_chain(receipt: str | os.PathLike[str], *, network_id: str = "") -> ChainCheck:
+def verify_chain(receipt: str | Path, *, network_id: str = "") -> ChainCheck:
     """Check the receipt of a chain of segments offline, and return the report. An invalid receipt gives a report too.
 
     Args:

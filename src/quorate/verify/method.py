@@ -46,6 +46,11 @@ class Method:
     def __init__(self, proof: Proof) -> None:
         self.proof = proof
 
+    @property
+    def is_single_run(self) -> bool:
+        """Whether the result is never compared with that of another run, unless a jury is called."""
+        return self.proof.replicas == 1 and "one_in" not in self.options
+
     # Terms of the agreement
 
     def agreed(self, genesis: Genesis) -> Proof:

@@ -163,6 +163,10 @@ def test_each_limit_holds(jail: Machine, script: str, limits: dict[str, int], st
     assert (done.status, done.output, done.log, done.files) == (status, b"", b"", ())
 
 
+def test_the_memory_that_a_child_of_vfork_borrows_counts_once(jail: Machine) -> None:
+    assert jail.run("probe borrows").status == "success"
+
+
 @pytest.mark.parametrize("script", ["probe spins & probe spins", "probe wakes"])
 def test_all_processes_together_keep_to_their_share(machine: Machine, tmp_path: Path, script: str) -> None:
     """The second program wakes itself whenever it is stopped. It is ended long before its time limit."""

@@ -98,11 +98,11 @@ def test_a_module_returns_its_files_when_its_fuel_runs_out() -> None:
 
 def test_a_link_in_the_path_of_a_script_is_not_followed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     tree = tmp_path / "tree"
-    (tree / "home/work").mkdir(parents=True)
+    (tree / "lab/study").mkdir(parents=True)
     (tmp_path / "own").mkdir()
     (tree / "link").symlink_to(tmp_path)
     monkeypatch.setattr(scratch, "TREE", tree)
-    for moved, found in {"/home/work": "home/work", "/link/own": ".job", "/../own": ".job", "/": ".job"}.items():
+    for moved, found in {"/lab/study": "lab/study", "/link/own": ".job", "/../own": ".job", "/": ".job"}.items():
         command = JailCommand(argv=("true",), limits=Limits(), moved_folder=moved)
         assert result_files._find_stopped_folder(command) == tree / found
 

@@ -12,10 +12,9 @@ import msgspec
 from quorate import errors
 from quorate.cli.jobs import batch_commands, run_summary
 from quorate.cli.jobs.result_output import Destination, ended, ends_as_data, save_with_progress, saved_as_data
-from quorate.cli.jobs.results import RECEIPT
 from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.terminal import foreground, render
-from quorate.cli.terminal.output_files import write_whole
+from quorate.cli.terminal.output_files import RECEIPT, write_whole
 from quorate.client.batches.records import Batch, BatchProgress, BatchRun
 from quorate.client.blocking import connect
 from quorate.client.chains.rules import JoinedRun, join_segments

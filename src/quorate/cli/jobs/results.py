@@ -15,7 +15,7 @@ from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import JOB_END_ERRORS, LOOKUP_ERRORS, SYSTEM_ERRORS, epilogue
 from quorate.cli.options.job_options import ResultOptions
 from quorate.cli.terminal import render
-from quorate.cli.terminal.output_files import require_place, write_whole
+from quorate.cli.terminal.output_files import RECEIPT, require_place, write_whole
 from quorate.client.records.draft_origin import accept_any_run
 from quorate.client.user_text.user_warnings import build_refutation_field, warn_if_refuted
 
@@ -52,7 +52,6 @@ class EvmOptions:
 
 LATER_AS_USUAL = LaterResultOptions()
 NO_EVM = EvmOptions()
-RECEIPT = Path("receipt.json")
 RESULT_PAGE = epilogue(
     "quorate result > counts.txt\nquorate result 3fa41b2c --out results",
     *LOOKUP_ERRORS,

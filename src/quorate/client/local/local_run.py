@@ -70,6 +70,7 @@ from quorate.model.runs.workspace import RunInput
 from quorate.model.serialization.codec import decode
 from quorate.model.units import DIGEST_BYTES, MIB, Digest, Millis, NodeId
 from quorate.privacy.claims import build_output
+from quorate.verify.methods import method_of
 
 if TYPE_CHECKING:
     from quorate.execute.pool.placement import PoolSettings
@@ -257,7 +258,8 @@ def _admit(draft: Draft) -> tuple[JobCore, Guest]:
     core = core_here(draft)
     kind_of(draft.program).admit(core)
     draft.note_choice()
-    return core, guest_of(core, draft.input, tuple(Module(*module) for module in draft.modules.items()), {})
+    guest = guest_of(core, draft.input, tuple(Module(*module) for module in draft.modules.items()), {})
+    return core, guest._replace(is_single_run=method_of(core.proof).is_single_run)
 
 
 def build_task(draft: Draft) -> Task:

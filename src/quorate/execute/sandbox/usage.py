@@ -33,7 +33,7 @@ _HELD = re.compile(rb"\n(?:RssAnon|VmSwap):\s+(\d+)")  # a process's anonymous m
 _SHARE = re.compile(rb"\n(?:Pss_Anon|SwapPss):\s+(\d+)")  # the same, with shared pages divided among their users
 _TABLES = re.compile(rb"\nVmPTE:\s+(\d+)")  # its page tables
 _PARENT = re.compile(rb"\nPid:\s+(\d+)\nPPid:\s+(\d+)")
-_KCMP = 312  # the system call kcmp(2) on x86-64, the only processor on which a sandbox runs
+_KCMP = {"x86_64": 312, "aarch64": 272}.get(os.uname().machine)  # the number of the system call kcmp(2)
 _KCMP_VM = 1
 _SOCKETS = re.compile(rb"^sockets: used (\d+)")
 
@@ -183,7 +183,7 @@ def _shares_memory_with_parent(status: bytes, pids: list[int]) -> bool:
     """Return whether a process has the address space of its parent, which is one of `pids`. That is so between vfork(2)
     and the start of the new program, and counting it twice would stop some honest providers and not others."""
     found = _PARENT.search(status)
-    if not found or int(found[2]) not in pids:
+    if not found or _KCMP is None or int(found[2]) not in pids:
         return False
     return bool(ctypes.CDLL(None).syscall(_KCMP, int(found[1]), int(found[2]), _KCMP_VM, 0, 0) == 0)
 

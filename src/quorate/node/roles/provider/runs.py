@@ -180,8 +180,7 @@ class Runs:
             modules = await program.open(job, opened.secret)
             if job.core.sealed_modules:
                 self._keep_decrypted(program, sum(len(module.code) for module in modules))
-            guest = guest_of(job.core, opened.plaintext, modules, further)
-            guest = guest._replace(engine=state.terms.engine, bills_crashes_by_use=state.bills_crashes_by_use)
+            guest = _with_terms(guest_of(job.core, opened.plaintext, modules, further), state)
             if opened.seeds:
                 guest = guest._replace(trio=Trio(state.agreement_id, state.members, state.number, opened.seeds))
             if kind.has_wheels and self.wheels:
@@ -426,3 +425,12 @@ class UseMeter:
             stopped, no_tag = self.measured(Execution(status=RunStatus.CANCELLED)), Digest(bytes(32))
             body = claim(stopped, (no_tag, no_tag), (b"", b""), has_fine_time=self._core.program.has_fine_time)
         return within_time(RunUse(billed_fuel([body]), self._run_ms), self._core, self._run_ms)
+
+
+def _with_terms(guest: Guest, state: LeaseState) -> Guest:
+    """Add to a guest what its agreement decides."""
+    return guest._replace(
+        engine=state.terms.engine,
+        bills_crashes_by_use=state.bills_crashes_by_use,
+        is_single_run=method_of(state.terms.proof).is_single_run,
+    )
