@@ -34,7 +34,7 @@ from quorate.crypto.segment_links import tag_input
 from quorate.market.amount_formatting import in_credits
 from quorate.model.demands import Proof
 from quorate.model.job_parts.dataset import DataSet
-from quorate.model.responses.views import DISAGREE, JobView
+from quorate.model.responses.views import JobView
 from quorate.model.runs.output import Output
 from quorate.model.runs.workspace import RunInput
 from quorate.model.serialization.codec import decode
@@ -276,9 +276,7 @@ class ChainRuns(BatchRuns):
         drafts it again with the user's current packages."""
         assert ending.error is not None
         rules.name_segment(ending.error, chain.count_segments() + 1)
-        if isinstance(ending.error, errors.UnsentFiles):  # `result` would accept that one job, and not continue
-            ending.error.fix = ending.error.fix.replace("quorate result --skip-missing", "add --skip-missing")
-        else:
+        if not isinstance(ending.error, errors.UnsentFiles):
             ending.error.extend_fix(f"quorate result {short(ending.job)} saves the files of that segment")
         if not chain.count_segments():
             remove_chain(compute, chain)
@@ -286,6 +284,8 @@ class ChainRuns(BatchRuns):
 
     def _failed(self, started: StartedFiles, error: errors.QuorateError) -> list[Part]:
         rules.name_segment(error, self._drafts.chains[started.part.places[0]].count_segments() + 1)
-        if self._order.proof.replicas > 1 and (DISAGREE in error.message or isinstance(error, errors.RunTimeout)):
+        # While draws are left, only a split vote keeps a rejected job from being drawn again.
+        is_split = isinstance(error, errors.JobRejected) and started.part.retries < REDRAWS_MAX
+        if self._order.proof.replicas > 1 and (is_split or isinstance(error, errors.RunTimeout)):
             error.extend_fix(rules.COUNT_STEPS)
         return super()._failed(started, error)

@@ -36,8 +36,8 @@ def unreached_error(script: str, attempts: Sequence[Unsent], fix: str) -> Unsent
     return UnsentFiles(f"{script} {describe_attempts(attempts)}", fix=fix)
 
 
-def stored_result_error(script: str, attempts: Sequence[Unsent]) -> UnsentFiles:
-    """Return the error for a job that cannot be run again from here."""
+def stored_result_error(script: str, attempts: Sequence[Unsent], acceptance: str) -> UnsentFiles:
+    """Return the error for a job that cannot be run again from here. `acceptance` says how to take its result."""
     is_plain = any(each.network == "url" for each in attempts)
     fix = "start it again with quorate run --fetch" if is_plain else SEND_DOWNLOAD
-    return unreached_error(script, attempts, f"{fix}, or accept the result as it is: quorate result --skip-missing")
+    return unreached_error(script, attempts, f"{fix}, or {acceptance}")

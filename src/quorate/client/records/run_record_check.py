@@ -100,7 +100,7 @@ class RunRecord:
             on_unsent(tools)
         if (attempts := self.unreached()) and self._origin:
             if on_unsent is None:
-                raise stored_result_error(self._origin.script, attempts)
+                raise stored_result_error(self._origin.script, attempts, self._describe_acceptance())
             on_unsent(attempts)
         if on_unsent is not accept_any_run:
             require_sound_run(self._texts, self._origin)
@@ -205,9 +205,12 @@ class RunRecord:
         kinds = ("--dir" if os.path.isdir(os.path.join(folder, source)) else "--file" for source in sources)
         options = shlex.join(word for pair in zip(kinds, sources[:OPTIONS_MAX], strict=False) for word in pair)
         options = "--send-needed" if sources[OPTIONS_MAX:] else printable(options)
-        raise UnsentFiles(
-            message, fix=f"start it again with {options}, or accept the result as it is: quorate result --skip-missing"
-        )
+        raise UnsentFiles(message, fix=f"start it again with {options}, or {self._describe_acceptance()}")
+
+    def _describe_acceptance(self) -> str:
+        """Return how to accept an incomplete run. `result` would accept only one segment, and not continue a chain."""
+        is_segment = self._origin and self._origin.chain
+        return f"accept the result as it is: {'add' if is_segment else 'quorate result'} --skip-missing"
 
     def notes(self, *, in_python: bool = False) -> list[str]:
         """Return the notes that the user should see with an accepted result."""
