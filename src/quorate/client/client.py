@@ -331,7 +331,7 @@ class Client(ProductNamespaces):
                 raise
             if (older := draft.without_v3_container()) is not draft:
                 return await self._fit_to_offers(older)
-            if error.message == "a container cannot read data sets" and is_v3_container(draft.program):
+            if error.field == "data" and is_v3_container(draft.program):  # the draft has passed today's own checks
                 message = "your node is too old for a container with data sets or large files"
                 fix = "restart your node with release 0.7.0, or pass --here"
                 raise type(error)(message, field=error.field, fix=fix) from None
