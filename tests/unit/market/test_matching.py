@@ -264,8 +264,16 @@ def test_classical_signatures_are_refused_where_the_job_demands_more() -> None:
     assert [item.rule for item in found(request(), listings, banned).removed] == ["suite"]
 
 
+def test_a_segment_is_not_offered_to_a_provider_of_an_earlier_protocol() -> None:
+    listings = [listing(at, protocol=13 if at == 3 else 14) for at in range(4)]
+    assert found(request(), listings).removed == ()
+    assert [(item.provider, item.rule) for item in found(request(segment=1), listings).removed] == [
+        (node(3), "segment")
+    ]
+
+
 def test_every_rule_is_tried_here() -> None:
-    tried = {item[0] for item in REMOVALS} | {"privacy", "jail", "suite", "standing", "reputation", "party"}
+    tried = {item[0] for item in REMOVALS} | {"privacy", "jail", "suite", "standing", "reputation", "party", "segment"}
     tried.add("operators")  # tests/world/market/test_operators.py
     tried.add("enclave code")  # tests/unit/enclave/test_enclave_terms.py
     tried.add("bond")  # tests/world/ledger/test_bonds.py
