@@ -96,7 +96,12 @@ def match_files(pattern: str) -> Iterator[str]:
 
 
 def is_secret(file: Path, within: Path) -> bool:
-    """Return whether a file holds keys or credentials, or is in a directory below `within` that does, like `.ssh`."""
+    """Return whether a file holds keys or credentials, or is in a directory below `within` that does, like `.ssh`.
+
+    Args:
+        file: The path of the file. It is judged by its name and, for settings and keys, by its content.
+        within: The directory at the start of `file` that the user has chosen, and whose own name does not count.
+    """
     real = Path(os.path.realpath(file)) if os.path.islink(file) else file
     folders = file.parts[len(within.parts) : -1] + (real.parts[-2:-1] if real is not file else ())
     if _SECRET_FOLDERS.intersection(folders) or has_secret_name(file.name) or has_secret_name(real.name):
