@@ -132,6 +132,37 @@ async def test_letters_and_downloads_go_on_while_members_join(opened: Opened, tm
             await until(lambda: all(len(transport.peers()) == len(opened) - 1 for transport in opened))
 
 
+@pytest.mark.parametrize("held", [3, 4])
+async def test_a_handshake_that_ends_after_its_session_is_made_again(opened: Opened, tmp_path: Path, held: int) -> None:
+    """A proxy holds one write of node 0 until node 1 has replaced its session. Only node 0 can dial, as behind NAT."""
+    mesh = ZenohMesh(tmp_path)
+    (heard,) = await enter(opened, mesh, 1, connect=())
+    reopened = asyncio.Event()
+
+    async def copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, held: int) -> None:
+        count = 0
+        with contextlib.closing(writer), contextlib.suppress(OSError):
+            while data := await reader.read(65536):
+                count += 1
+                if count == held and opened[0].sessions_opened == 1:
+                    opened[0].reload_credentials()
+                    await until(lambda: opened[0].sessions_opened > 1)
+                    reopened.set()
+                writer.write(data)
+
+    async def forward(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with contextlib.closing(writer), contextlib.suppress(ConnectionRefusedError):  # node 1 is between sessions
+            replies, requests = await asyncio.open_connection("127.0.0.1", mesh.ports[1])
+            await asyncio.gather(copy(reader, requests, held), copy(replies, writer, 0))
+
+    async with await asyncio.start_server(forward, "127.0.0.1", mesh.ports[2]), asyncio.timeout(30):
+        await enter(opened, mesh, 0, listen="", connect=(mesh.endpoints[2],))
+        await reopened.wait()
+        await write_until(opened[1], node(1), lambda: heard.messages)
+        await opened[1].close()
+    assert heard.messages[0] == (node(0), b"again")
+
+
 @pytest.mark.parametrize("kind", [ZenohMesh, HubMesh])
 async def test_quic_carries_letters_beside_tcp(opened: Opened, tmp_path: Path, kind: type[ZenohMesh]) -> None:
     mesh, middle = kind(tmp_path), HUBS[0]

@@ -109,9 +109,7 @@ class HubRoutes(RelayedRoutes):
         return _INTERRUPTED_S if self._sessions[0].is_interrupted(hub) else inf
 
     async def _pause(self, side: int, patience_s: float = _CLOSING_S) -> None:
-        session = self._sessions[side]
         await super()._pause(side, patience_s)
-        self.spawn(session.cut_late_links())
         await asyncio.sleep(_ABSENT_S)
 
     async def _guard(self) -> None:

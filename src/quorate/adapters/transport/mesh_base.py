@@ -194,6 +194,7 @@ class Routes(ABC):
         self._ended(session)
         self.second_copy.forget_session(session)
         await session.close(PAUSE, patience_s)
+        self.spawn(session.cut_late_links())
 
     async def _reopen(self, options: Callable[[], Mapping[str, str]], detail: str) -> None:
         """Replace the listening session, because Zenoh cannot change the rules or addresses of an open session."""

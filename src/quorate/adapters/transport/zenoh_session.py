@@ -421,8 +421,8 @@ class Session:
     async def cut_late_links(self) -> None:
         """Shut down the connections that this session still makes or accepts after it was closed.
 
-        A closing router still dials the routers that it discovers, and completes handshakes. Zenoh keeps such links
-        alive but routes nothing over them, and their other ends keep all tokens that came through this session.
+        A closing session still dials the nodes that it discovers, and completes handshakes. Zenoh keeps such links
+        alive but routes nothing over them. Their other ends keep this session's tokens, and so never dial again.
         """
         for _ in range(_LATE_POLLS):
             await _in_thread(self._cut_links)
