@@ -12,10 +12,9 @@ from tests.support.programs.data_sets import PEEK, noise, sealed_set
 from quorate.client.data.data_files import open_source
 from quorate.client.draft import Draft
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
-from quorate.crypto.data_sealing import DataCipher, uses_of
+from quorate.crypto.data_sealing import DataCipher
 from quorate.errors import ContradictoryOptions, InvalidField, TooLarge, UnknownData, UnreadableFile
 from quorate.model.job_parts.dataset import CHUNK_BYTES, DATA_BYTES_MAX
-from quorate.model.runs.workspace import RunFile, Workspace
 
 TRIPS = sealed_set({"trips.csv": noise(50_000)})[0]
 
@@ -30,17 +29,6 @@ def in_a_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 def draft(**asked: Any) -> Draft:
     return builder_of(RunRequest(program="peek.wat", **({"data": [TRIPS]} | asked))).build()
-
-
-def test_a_selection_is_the_same_set_and_frees_the_paths_of_the_other_files() -> None:
-    data = sealed_set({"a": b"1", "b": b"22", "c": b"333"})[0]
-    selected = data.select(["c"])
-    assert ([file.path for file in selected.visible_files], uses_of((selected,))) == (["c"], uses_of((data,)))
-    Workspace("", (), (RunFile("a", b"newer"),), (selected,), vote_on=("out",))
-    with pytest.raises(InvalidField, match="has no file 'a'"):
-        selected.select(["a"])
-    with pytest.raises(InvalidField, match="only a job with vote_on or a segment"):
-        draft(data=[selected])
 
 
 def test_the_files_of_a_folder_lie_one_after_the_other() -> None:

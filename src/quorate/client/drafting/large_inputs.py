@@ -31,8 +31,7 @@ class GivenData(NamedTuple):
 
     @property
     def paths(self) -> list[str]:
-        of_sets = (file.path for each in self.sets for file in each.visible_files)
-        return [*of_sets, *(file.path for file in self.local_files)]
+        return [*(file.path for each in self.sets for file in each.files), *(file.path for file in self.local_files)]
 
     def with_files(self, more: Sequence[LocalFile]) -> GivenData:
         return self._replace(local_files=tuple(sorted((*self.local_files, *more))))

@@ -8,7 +8,6 @@ Sixteen sealed blocks form a chunk, which is stored, sent and checked as a whole
     DataSet     the key and the names of the files   inside the sealed input: only members see it
 """
 
-from collections.abc import Iterable
 from typing import Annotated, TypeAlias
 
 import msgspec
@@ -30,7 +29,7 @@ DATA_FILES_MAX = 20_000
 """The maximum number of files in all data sets of a job together."""
 JOB_SETS_MAX = 8
 HIDDEN_PATH = ""
-"""The path of a file that a job does not see, such as one that a segment has replaced. Its bytes stay in the set."""
+"""The path of a file that an earlier segment of a chain has replaced or removed. Its bytes stay in the data set."""
 
 DataBytes: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=DATA_BYTES_MAX)]
 ChunkDigests: TypeAlias = Annotated[tuple[Hash, ...], msgspec.Meta(max_length=CHUNKS_MAX)]
@@ -111,19 +110,6 @@ class DataSet(Part, frozen=True):
     @property
     def visible_files(self) -> tuple[DataFile, ...]:
         return tuple(file for file in self.files if file.path != HIDDEN_PATH)
-
-    def select(self, paths: Iterable[str]) -> "DataSet":
-        """Return this data set with only the files at `paths` visible. Raises InvalidField if it lacks one of them.
-
-        The sizes are kept, so the set has the same chunks and the same digest. Providers still fetch, and can read,
-        all of its files. Only a job with `vote_on`, or a segment of a chain, can use a set with hidden files.
-        """
-        wanted = set(paths)
-        if unknown := wanted - {file.path for file in self.visible_files}:
-            message = f"the data set has no file {min(unknown)[:80]!r}"
-            raise InvalidField(message, field="data", fix="select a list of paths from its visible_files")
-        files = (file if file.path in wanted else DataFile(HIDDEN_PATH, file.size_bytes) for file in self.files)
-        return msgspec.structs.replace(self, files=tuple(files))
 
 
 class DataOrder(Value, frozen=True, tag="data_order"):

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from quorate.errors import InvalidField, MalformedBytes, TooLarge
 from quorate.model.job import INPUT_BYTES_MAX
-from quorate.model.job_parts.dataset import DATA_FILES_MAX, JOB_SETS_MAX, DataFile, DataSet
+from quorate.model.job_parts.dataset import DATA_FILES_MAX, HIDDEN_PATH, JOB_SETS_MAX, DataFile, DataSet
 from quorate.model.runs.large_files import read_large_files
 from quorate.model.runs.output import Output
 from quorate.model.runs.trap import RunStatus
@@ -94,7 +94,9 @@ def list_folders_above(path: str) -> Iterable[str]:
 
 
 def _hide_files(data: DataSet, stays: Callable[[str], bool]) -> DataSet:
-    return data.select(file.path for file in data.visible_files if stays(file.path))
+    """Hide the files that do not stay. The sizes are kept, so the set has the same chunks and the same digest."""
+    files = (file if stays(file.path) else DataFile(HIDDEN_PATH, file.size_bytes) for file in data.files)
+    return replace(data, files=tuple(files))
 
 
 def _require_listed(state: DataSet, output: Output) -> None:

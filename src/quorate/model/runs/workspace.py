@@ -121,7 +121,7 @@ class Workspace(Part, frozen=True):
     """What all runs of a job share. `name` is the program's first argument; for a runtime it is the script's path.
     `environment` has entries of the form NAME=value. The files of `data` appear beside `files`, and are read-only.
     If `vote_on` has patterns, the members vote only on the exit code and on the files that match one. With a
-    `segment`, the job is part of a chain. With either, its data sets may have hidden files, whose path is empty."""
+    `segment`, the job is part of a chain, and its data sets may have hidden files, whose path is empty."""
 
     name: FilePath
     environment: Texts
@@ -150,15 +150,9 @@ class Workspace(Part, frozen=True):
 
 
 def _require_data(workspace: Workspace) -> None:
-    paths = [file.path for data in workspace.data for file in data.visible_files]
-    has_hidden = len(paths) < sum(len(data.files) for data in workspace.data)
-    # Only these two kinds of job are never assigned to a provider that is too old for hidden files.
-    if has_hidden and not (workspace.segment or workspace.vote_on):
-        raise InvalidField(
-            "a data set has hidden files, which only a job with vote_on or a segment of a chain can have",
-            field="data",
-            fix="name the job's results with vote_on, or pass the whole data set",
-        )
+    # Outside a chain, the empty path of a hidden file is invalid like any other.
+    listed = (data.visible_files if workspace.segment else data.files for data in workspace.data)
+    paths = [file.path for files in listed for file in files]
     for count, limit, what in ((len(workspace.data), JOB_SETS_MAX, "data sets"), (len(paths), DATA_FILES_MAX, "files")):
         if count > limit:
             raise InvalidField(
