@@ -65,7 +65,8 @@ def list_preemptible_prices(core: JobCore, offers: Sequence[OfferLine]) -> tuple
             note="for each minute of one machine, used or not",
         ),
     )
-    return lines[1:] if kind_of(core.program).has_wheels else lines  # a native script cannot save its progress
+    # A native script cannot save its progress, and a segment of a chain must run to its end.
+    return lines[1:] if kind_of(core.program).has_wheels or core.segment else lines
 
 
 def reprice_listings(core: JobCore, listings: Sequence[Listing]) -> Sequence[Listing]:

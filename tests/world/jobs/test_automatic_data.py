@@ -16,6 +16,7 @@ from quorate.client.draft import Draft
 from quorate.client.keys.sealing import seal
 from quorate.crypto.digests import blob_digest
 from quorate.errors import DiskFull, InvalidField, NoNetwork, UnreadableFile
+from quorate.execute.containers.task import IMAGE_PATH
 from quorate.model.job_parts.dataset import CHUNK_BYTES, stored_bytes
 from quorate.model.runs.large_files import LocalFile
 from quorate.model.runs.workspace import NO_WORKSPACE
@@ -33,6 +34,18 @@ def draft_with(source: Path, content: bytes = CONTENT) -> Draft:
     file = LocalFile("trips.csv", str(source), len(content), source.stat().st_mtime_ns)
     job = Job.builder().wasm(PEEK).workspace(NO_WORKSPACE).local_files((file,)).limits(LIMITS)
     return job.private_input(b"").with_ownership_proof().proof("trust").build()
+
+
+def test_a_quote_tells_an_image_from_large_files(tmp_path: Path) -> None:
+    async def story(world: World) -> None:
+        draft = draft_with(tmp_path / "trips.csv")
+        (file,) = draft.local_files
+        image = file._replace(path=IMAGE_PATH)
+        for files, name in (((image,), "your image"), ((image, file), "your image and large files")):
+            quote = await world.customers[0].quote(replace(draft, local_files=files))
+            assert f"Data sets: {name} ({len(files) * len(CONTENT)} bytes)" in " ".join(quote.who_sees)
+
+    play(story)
 
 
 def test_large_inputs_are_sent_once_and_not_for_a_quote(tmp_path: Path) -> None:

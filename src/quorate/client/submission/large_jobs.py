@@ -10,6 +10,7 @@ import msgspec
 
 from quorate.client.draft import Draft
 from quorate.crypto.data_sealing import uses_of
+from quorate.execute.containers.task import split_off_image
 from quorate.jobs.large_files import estimate_sealing_ms
 from quorate.model.job_parts.dataset import DataSet, DataUse
 from quorate.model.runs.workspace import RunFile, RunInput
@@ -35,6 +36,14 @@ def assume_data_set(draft: Draft) -> Draft:
         return draft
     use = DataUse(digest=Digest(bytes(DIGEST_BYTES)), size_bytes=size_bytes)
     return replace(draft, data=(*draft.data, use))
+
+
+def name_image(sentence: str, draft: Draft) -> str:
+    """Return a quote's sentence with the right name for the placeholder data set, whose content the node cannot see."""
+    inputs, image = split_off_image(draft.local_files)
+    if not image:
+        return sentence
+    return sentence.replace("your large files (", "your image and large files (" if inputs else "your image (")
 
 
 def add_sealing_time(draft: Draft) -> Draft:

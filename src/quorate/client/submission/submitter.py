@@ -33,7 +33,7 @@ from quorate.client.keys.job_keys import KeyFinder
 from quorate.client.keys.keyring import POLICIES_FILE, KeptModel, Keyring, owner_folder
 from quorate.client.keys.sealing import Parties, SealedModule, quoted_core, seal, wraps_of
 from quorate.client.models.split_files import OwnSplits
-from quorate.client.submission.large_jobs import add_sealing_time, assume_data_set, attach_data_set
+from quorate.client.submission.large_jobs import add_sealing_time, assume_data_set, attach_data_set, name_image
 from quorate.client.submission.placement import Placer
 from quorate.client.submission.spot_checks import is_drawn
 from quorate.client.transport.api_client import ApiClient
@@ -347,8 +347,9 @@ class Submitter:
         billed_bytes = sent_bytes if draft.program.function else 0
         shown = draft.module if draft.tier.is_joint else b""
         quote = await self._api.ask(endpoints.quote, QuoteRequest(core, shown, billed_bytes, colluders_per_mille))
-        # overrides the node's value
-        return msgspec.structs.replace(quote, seals_program=bool(core.sealed_modules))
+        who_sees = tuple(name_image(sentence, draft) for sentence in quote.who_sees)
+        # overrides the node's values
+        return msgspec.structs.replace(quote, seals_program=bool(core.sealed_modules), who_sees=who_sees)
 
     async def within_quota(self, draft: Draft) -> Draft:
         """Lower the default budget to at most a quarter of what the user's tenant may spend in a day."""
