@@ -43,7 +43,14 @@ from quorate.api.endpoints.jobs import release_result
 from quorate.client import wall_clock
 from quorate.client.checks.draw_verifier import DrawVerifier
 from quorate.client.draft import Draft
-from quorate.client.drafting.defaults import Fitted, best_offered, quote_variants, within_caps, within_offers
+from quorate.client.drafting.defaults import (
+    Fitted,
+    best_offered,
+    put_fuel_first,
+    quote_variants,
+    within_caps,
+    within_offers,
+)
 from quorate.client.drafting.offered_limits import choose_scratch, raise_to_offers
 from quorate.client.drafting.runtime_choice import in_webassembly
 from quorate.client.drafting.sold_functions import as_sold, depends_on_build, with_one_build
@@ -347,6 +354,7 @@ class Client(ProductNamespaces):
             draft = raise_to_offers(draft, offers, self.genesis.caps.limits)
         elif not draft.is_here and draft.can_use_disk:
             draft = choose_scratch(draft, (await self.quote(draft)).offers)
+        draft = put_fuel_first(draft)
         quote = await self.quote(draft)
         draft.note_choice()
         return Fitted(draft, quote)

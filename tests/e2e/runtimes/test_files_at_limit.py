@@ -15,6 +15,7 @@ from tests.support.programs.runtimes import runtimes_visible
 from tests.support.values import TRUST, made, quorum, rerun
 
 from quorate.client.draft import Draft
+from quorate.client.drafting.defaults import put_fuel_first
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.drafting.segment_drafts import draft_first_segment
 from quorate.client.local.local_run import build_task, run_here
@@ -94,6 +95,21 @@ def test_a_module_returns_its_files_when_its_fuel_runs_out() -> None:
     draft = script(WRITE + "while True:\n    pass", "python-small", fuel=3 * 10**9)
     assert run(as_segment(draft)) == ("out_of_fuel", {"state": b"7"})
     assert run(draft) == ("out_of_fuel", {})
+
+
+def test_a_module_with_only_a_time_limit_returns_its_files() -> None:
+    # Copying uses much fuel in little time, so a busy machine does not change the outcome.
+    draft = script(WRITE + "block = bytearray(10**5)\nwhile True:\n    bytes(block)", "python-small", run_ms=3_000)
+    assert run(as_segment(draft)) == ("out_of_fuel", {"state": b"7"})
+
+
+def test_only_the_default_fuel_of_an_unchecked_module_segment_is_lowered() -> None:
+    draft = script(WRITE, "python-small")
+    assert put_fuel_first(as_segment(draft)).limits.fuel == 20_000 * 10**6
+    voted = dataclasses.replace(as_segment(draft), proof=quorum(3))
+    named = as_segment(script(WRITE, "python-small", fuel=10**12))
+    for other in (draft, voted, named, as_segment(container("true"))):
+        assert put_fuel_first(other).limits == other.limits
 
 
 def test_a_link_in_the_path_of_a_script_is_not_followed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

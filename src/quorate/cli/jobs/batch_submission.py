@@ -43,10 +43,10 @@ from quorate.client.batches.terms import (
 )
 from quorate.client.blocking import connect
 from quorate.client.chains.chain_runs import list_outdated_runs, store_terms, with_proof
-from quorate.client.chains.rules import COUNT_STEPS, KEPT_PACKAGES, start_chain
+from quorate.client.chains.rules import COUNT_STEPS, FUEL_FIRST, KEPT_PACKAGES, start_chain
 from quorate.client.chains.store import list_chains
 from quorate.client.draft import Draft
-from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, Fitted
+from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, Fitted, needs_fuel_first
 from quorate.client.each.file_drafts import FileDrafts, find_files
 from quorate.client.each.file_results import open_results
 from quorate.client.records.draft_origin import image_as_data
@@ -188,6 +188,8 @@ def announce(fitted: Fitted) -> None:
         render.note_field("odds", f"for each segment: {line}" if usual.segment else line)
     if usual.segment and usual.proof.replicas > 1:
         render.note_field("note", COUNT_STEPS)
+    if needs_fuel_first(usual):
+        render.note_field("note", FUEL_FIRST)
 
 
 def _draft_largest(drafts: FileDrafts) -> Draft:

@@ -34,6 +34,7 @@ from quorate.client.chains.chain_runs import begin_chain, list_outdated_runs, re
 from quorate.client.chains.local_chains import open_local_chain, run_segments
 from quorate.client.chains.store import Chain
 from quorate.client.draft import Draft
+from quorate.client.drafting.defaults import needs_fuel_first
 from quorate.client.drafting.unsent_files import RunAgain
 from quorate.client.local.local_run import RanHere, arun_here, pack_for_this_machine
 from quorate.client.local.missing_file_reruns import RunAllowance
@@ -207,6 +208,9 @@ class ChainCommand:
         return ended(error, ran.elements, where, self.output)
 
     def _run_segment(self, chain: Chain, place: Place, is_live: bool, draft: Draft) -> RanHere:
+        is_timed = "run_ms" not in draft.left_open
+        if draft.segment == 1 and is_timed and needs_fuel_first(draft) and not self.output.json:
+            render.note_field("note", rules.FUEL_FIRST)
         live = OutputStreamer(with_output=is_live)
         work = partial(arun_here, draft, None, place=place, destination=chain.batch.folder)
         ran = run_with_live_output(work, live, self.output)

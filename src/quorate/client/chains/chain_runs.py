@@ -288,4 +288,5 @@ class ChainRuns(BatchRuns):
         is_split = isinstance(error, errors.JobRejected) and started.part.retries < REDRAWS_MAX
         if self._order.proof.replicas > 1 and (is_split or isinstance(error, errors.RunTimeout)):
             error.extend_fix(rules.COUNT_STEPS)
+        rules.advise_on_timeout(error, started.draft)
         return super()._failed(started, error)

@@ -98,6 +98,7 @@ def run_segments(
             with contextlib.closing(ran):
                 _add_segment(chain, draft, ran, int(1000 * (time.monotonic() - began_s)))
         except errors.JobError as error:
+            rules.advise_on_timeout(error, draft)
             raise rules.name_segment(error, draft.segment) from None
 
 

@@ -15,6 +15,7 @@ import msgspec
 from quorate import errors
 from quorate.client.chains.store import Chain, SegmentOutput
 from quorate.client.draft import Draft
+from quorate.client.drafting.defaults import needs_fuel_first
 from quorate.client.drafting.runtime_choice import packed_draft, unchosen_variants
 from quorate.client.drafting.segment_drafts import draft_first_segment
 from quorate.client.each.file_drafts import hash_file
@@ -37,6 +38,11 @@ COUNT_STEPS = (
     "checkpoints by wall time cannot be voted on, because each provider stops at another step; stop after a counted "
     "number of steps, as docs/guides/jobs/long-work.md shows"
 )
+FUEL_FIRST = (
+    "WebAssembly returns its files when its fuel runs out, but not at its time limit; so without --fuel, a segment is "
+    "stopped when its own clock shows a fifth of the time limit"
+)
+LESS_FUEL = "to get the files of a WebAssembly segment, pass a --fuel that runs out before its time does"
 KEPT_PACKAGES = "an unfinished chain keeps the runtime and packages that it began with; --force begins again"
 CHANGEABLE_OPTIONS = frozenset(
     {
@@ -169,6 +175,12 @@ def join_segments(element: Element, outputs: Sequence[SegmentOutput]) -> JoinedR
         element = dataclasses.replace(element, written=stdout)
     removed = {path for printed in outputs for path in printed.removed}.difference(element.files)
     return JoinedRun(element, log, tuple(sorted(removed)))
+
+
+def advise_on_timeout(error: errors.QuorateError, draft: Draft) -> None:
+    """Add to `error` how to get the files of the segment `draft`, if it has lost them at its time limit."""
+    if isinstance(error, errors.RunTimeout) and needs_fuel_first(draft):
+        error.extend_fix(LESS_FUEL)
 
 
 def name_segment(error: errors.QuorateError, number: int) -> errors.QuorateError:

@@ -47,6 +47,8 @@ MEMORY_BYTES = 1024 * MIB
 FUEL = 10**13
 """20 to 40 minutes of computing, so an endless loop ends by fuel, on which providers can agree, and not by timeout."""
 FUEL_PER_MS_FAST, FUEL_PER_MS_SLOW = 10**7, 3 * 10**6
+FUEL_PER_MS_SLOWEST = 10**6
+"""About the speed of WebAssembly that only makes system calls, on a slow processor."""
 BUDGET_PER_MEGA_FUEL_MICRO = 50
 """The default budget's rate for a job that requests more time or fuel: slightly above four local providers' price."""
 SMALL_HOLD_MICRO, HOLDS_AT_ONCE = 100_000, 4
@@ -115,6 +117,17 @@ def processor_ms_of_run(draft: Draft) -> int:
 def within_caps(draft: Draft, caps: JobLimits) -> Draft:
     draft = _cap_limits(draft, **PADDED_LIMITS) if draft.tier.step_ms else draft
     return _cap_limits(draft, **msgspec.structs.asdict(caps))
+
+
+def needs_fuel_first(draft: Draft) -> bool:
+    """Return whether the draft returns its files at its fuel limit, but not at its time limit. That holds for a segment
+    in WebAssembly, because a jury could not confirm a stop by time (docs/spec/segments.md)."""
+    return bool(draft.segment) and kind_of(draft.program).is_judged and method_of(draft.proof).is_single_run
+
+
+def put_fuel_first(draft: Draft) -> Draft:
+    """Lower the default fuel of such a segment, so that it runs out before the time does."""
+    return _cap_limits(draft, fuel=draft.limits.run_ms * FUEL_PER_MS_SLOWEST) if needs_fuel_first(draft) else draft
 
 
 def least_demanding(draft: Draft) -> Draft:

@@ -9,7 +9,7 @@ from pathlib import Path
 import msgspec
 
 from quorate.client.draft import Draft
-from quorate.client.drafting.defaults import FUEL, MEMORY_BYTES
+from quorate.client.drafting.defaults import FUEL, MEMORY_BYTES, put_fuel_first
 from quorate.client.drafting.offered_limits import limit_output
 from quorate.client.local.local_result_folder import remove_leftovers
 from quorate.execute.engine import ENDLESS_MS, FUEL_MAX, LARGE_OUTPUT_BYTES_MAX
@@ -68,7 +68,7 @@ def with_machine_limits(draft: Draft, destination: Path | None = None) -> Draft:
     timeouts = draft.timeouts
     if timeouts.run_ms == draft.limits.run_ms:  # otherwise the user set a time for the whole array
         timeouts = msgspec.structs.replace(timeouts, run_ms=limits.run_ms)
-    return replace(draft, limits=limits, timeouts=timeouts)
+    return put_fuel_first(replace(draft, limits=limits, timeouts=timeouts))
 
 
 def count_slots(cores: int, memory_bytes: int) -> int:
