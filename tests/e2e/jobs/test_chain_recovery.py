@@ -5,9 +5,13 @@ from __future__ import annotations
 import json
 import os
 import shlex
+import time
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 
+import msgspec
 import pytest
 from tests.support.networks.network import QUICK_REFUNDS, Network, running
 from tests.support.programs.native import native_visible
@@ -16,13 +20,14 @@ from tests.support.terminal import cli_for
 
 from quorate import errors
 from quorate.api.error_codes import exit_code
-from quorate.cli.jobs import batch_feeder, chain_commands
+from quorate.cli.jobs import batch_feeder, chain_commands, chain_results, each_run
 from quorate.client.batches import batch_process
 from quorate.client.batches.records import Batch, list_batches
 from quorate.client.batches.terms import REDRAWS_MAX
 from quorate.client.blocking import Quorate
 from quorate.client.chains import chain_runs, local_chains, rules
 from quorate.client.chains.store import list_chains
+from quorate.client.client import Client
 from quorate.client.drafting import segment_drafts
 from quorate.model.units import MIB
 
@@ -141,7 +146,7 @@ def test_a_saved_copy_of_a_file_that_the_chain_has_written_is_not_missing(typed,
 @pytest.mark.parametrize(
     "mode", [AWAY, f"{AWAY} --away --each 'in/*'", "--here --each 'in/*'"], ids=["single", "each", "each here"]
 )
-def test_other_packages_continue_a_cancelled_chain_and_repeat_a_finished_one(typed, monkeypatch, tmp_path, mode):
+def test_other_packages_continue_a_cancelled_chain_and_never_discard_a_paid_one(typed, monkeypatch, tmp_path, mode):
     write({"job.py": STEP + "import own; open('seen', 'a').write(own.VALUE)" + END, "in/a": ""})
     library = tmp_path / "environment/lib/python3.12/site-packages"
     metadata = {"METADATA": "Name: own\nVersion: 1\n", "RECORD": "own.py,,\n", "top_level.txt": "own\n"}
@@ -156,11 +161,111 @@ def test_other_packages_continue_a_cancelled_chain_and_repeat_a_finished_one(typ
     assert rules.KEPT_PACKAGES in " ".join(typed(line).err.split())
     (seen,) = tmp_path.glob("out/**/seen")
     assert seen.read_text() == "aa"
+    if AWAY in mode:
+        name = find_latest_batch().id
+        assert f"quorate result {name}" in " ".join(typed(line, errors.ContradictoryOptions).err.split())
+        assert "for 2 segments" in typed(f"receipt {name} --out ../receipt").out
+        line = line.replace("run ", "run --force ")
     typed(line)
     assert seen.read_text() == "bbbb"
+
+
+def test_other_packages_keep_the_finished_chains_of_a_batch_that_has_more_to_do(typed, monkeypatch):
+    write({"in/a": ""})
+    line = f"run {AWAY} {SMALL} --away --each 'in/*' job.py"
+    typed(line)
+    write({"in/b": ""})
+    monkeypatch.setattr(each_run, "digest_packages", lambda draft: "newer")
+    shown = " ".join(typed(line).err.split())
+    assert (rules.KEPT_PACKAGES in shown, "1 run of 2" in shown, count_jobs()) == (True, True, 4)
+
+
+@pytest.mark.parametrize("mode", [AWAY, f"{AWAY} --away --each 'in/*'", "--here"], ids=["single", "each", "here"])
+def test_a_chain_that_has_skipped_files_needs_the_option_from_then_on(typed, monkeypatch, mode):
+    write({"job.py": STEP + "sys.exit(0 if step == 3 else 85)", "in/a": ""})
+    line = f"run {SMALL} {mode} --out ../out {{}} job.py"
+    with monkeypatch.context() as patch:
+        interrupt_after_one_segment(patch)
+        typed(line.format(""), errors.JobCancelled)
+        typed(line.format("--skip-missing"), errors.JobCancelled)
+    assert "--force" in typed(line.format(""), errors.ContradictoryOptions).err
+    typed(line.format("--skip-missing"))
     if AWAY in mode:
-        typed(line)
-        assert count_jobs() == 4
+        typed(line.format("--send-needed"), errors.ContradictoryOptions)
+        assert count_jobs() == 3
+
+
+def test_a_local_result_with_skipped_files_is_not_taken_for_a_complete_one(typed):
+    write({"job.py": STEP + READS_LATER + END, "cfg": "mine", "in/a": ""})
+    line = f"run --here {SMALL} --each 'in/*' --out ../out {{}} job.py"
+    typed(line.format("--skip-missing"))
+    assert "cfg" in typed(line.format(""), errors.UnsentFiles).err
+
+
+def refute_first_segment(patch: pytest.MonkeyPatch) -> None:
+    """Let the node report that a jury has refuted segment 1."""
+    (chain,) = list_chains(find_latest_batch())
+    refuted = chain.list_jobs()[0]
+    status = Client.status
+
+    async def report(client, job):
+        view = await status(client, job)
+        return msgspec.structs.replace(view, refuted_by="ab" * 32) if job == refuted else view
+
+    patch.setattr(Client, "status", report)
+
+
+def test_a_refuted_segment_stops_its_chain_and_marks_its_result(typed, monkeypatch):
+    line = f"run {AWAY} {SMALL} --out ../out job.py"
+    with monkeypatch.context() as patch:
+        interrupt_after_one_segment(patch)
+        typed(line, errors.JobCancelled)
+    with monkeypatch.context() as patch:
+        refute_first_segment(patch)
+        assert "--force" in typed(line, errors.AlreadyRefuted).err
+        assert count_jobs() == 1
+    assert "refuted" not in typed(line).err
+    refute_first_segment(monkeypatch)
+    name = find_latest_batch().id
+    assert "a jury refuted a segment" in typed(line).err
+    for command in ("status", "result --out ../out"):
+        assert json.loads(typed(f"{command} {name} --json").out)["refuted_by"] == "ab" * 32
+
+
+def test_a_forced_chain_has_its_whole_budget_and_its_own_price(typed):
+    line = f"run --json {AWAY} {SMALL} --out ../out {{}} job.py"
+    paid_micro = json.loads(typed(line.format("")).out)["paid_micro"]
+    typed(line.format(f"--force --budget {2 * paid_micro - 1}"))
+    assert count_jobs() == 2
+
+
+def test_an_expired_state_does_not_keep_those_of_other_chains_from_being_saved(typed, monkeypatch):
+    write({"job.py": STEP + "sys.exit(85 if step == 1 else 3)", "in/a": "", "in/b": ""})
+    typed(f"run {AWAY} {SMALL} --away --each 'in/*' job.py", errors.JobFailed)
+    batch = find_latest_batch()
+    load_state = chain_results.load_state
+
+    def lose_the_first(chain):
+        if chain.run == batch.list_runs()[0].digest:
+            raise errors.ResultGone("it has expired")
+        return load_state(chain)
+
+    monkeypatch.setattr(chain_results, "load_state", lose_the_first)
+    assert "for in/a, it has expired" in typed(f"result {batch.id} --out ../out", errors.JobFailed).err
+    assert Path("../out/b/step").read_text() == "1"
+
+
+def test_the_wait_for_a_state_begins_with_the_first_attempt_to_get_it(monkeypatch):
+    def stall(job, name):
+        raise errors.NotFinished("no provider is online")
+
+    hold = partial(chain_runs._hold_state, SimpleNamespace(add_result_data=stall), SimpleNamespace(job="a", ended_ms=0))
+    with pytest.raises(errors.WorldError):
+        hold("state")
+    later_s = time.monotonic() + chain_runs.STATE_WAIT_MS / 1000
+    monkeypatch.setattr(chain_runs, "time", SimpleNamespace(monotonic=lambda: later_s))
+    with pytest.raises(chain_runs._LostStateError):
+        hold("state")
 
 
 def test_a_local_chain_stores_a_large_state_and_notes_other_packages(typed, monkeypatch, tmp_path):

@@ -25,6 +25,7 @@ from quorate.client.batches.records import (
     find_batch,
     list_batches,
 )
+from quorate.client.user_text.user_warnings import print_warning
 from quorate.client.wall_clock import now_ms
 from quorate.files.file_formatting import some
 from quorate.market.amount_formatting import in_credits
@@ -105,10 +106,12 @@ def show_status(batch: Batch, *, watch: bool, is_json: bool) -> int:
         progress = watch_batch(batch, is_json=is_json)
         if not is_json:
             note_unvoted_files(batch)
+        warn_of_refuted_segment(batch)
         return _finish(batch, progress, is_json=is_json)
     progress = read_progress(batch)
+    refutation = warn_of_refuted_segment(batch)
     if is_json:
-        render.say_json(progress)
+        render.say_json(msgspec.structs.asdict(progress) | refutation)
         return 0
     is_single = batch.read_order().is_single_chain
     render.say(f"{'chain' if is_single else 'batch'}: {batch.id}")
@@ -125,6 +128,20 @@ def show_status(batch: Batch, *, watch: bool, is_json: bool) -> int:
         render.say(f"values: {_describe_reading(progress)}")
     note_unvoted_files(batch)
     return 0
+
+
+def warn_of_refuted_segment(batch: Batch) -> dict[str, str]:
+    """Warn if the user's node reports that a jury has refuted a segment of a single chain. Return that for --json."""
+    if not batch.read_order().is_single_chain:
+        return {}
+    from quorate.cli.verify.refutation import find_first_refutation  # slow imports, which other batches do not need
+    from quorate.client.chains.store import Chain
+
+    refutation = find_first_refutation(Chain(batch, batch.list_runs()[0].digest).list_jobs())
+    if refutation:
+        jury = render.printable(render.short(refutation["refuted_by"]))
+        print_warning(f"a jury refuted a segment of this chain, so do not use its result; the jury is job {jury}")
+    return refutation
 
 
 def note_unvoted_files(batch: Batch) -> None:

@@ -42,9 +42,9 @@ from quorate.client.batches.terms import (
     read_vote_terms,
 )
 from quorate.client.blocking import connect
-from quorate.client.chains.chain_runs import list_outdated_runs, store_terms, with_proof
+from quorate.client.chains.chain_runs import list_emptied_runs, require_same_terms, store_terms, with_proof
 from quorate.client.chains.rules import COUNT_STEPS, FUEL_FIRST, KEPT_PACKAGES, start_chain
-from quorate.client.chains.store import list_chains
+from quorate.client.chains.store import Chain, list_chains
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, Fitted, needs_fuel_first
 from quorate.client.each.file_drafts import FileDrafts, find_files
@@ -87,8 +87,7 @@ def submit_batch(words: Sequence[str], options: JobOptions, wanted: BatchOptions
         earlier = None if wanted.force else find_batch(name[:ID_CHARACTERS])
         asked = draft_first_job(_draft_largest(drafts), options, earlier)
         fitted = fit_first_job(asked, COLLUDERS_PER_MILLE)
-    if earlier and asked.segment:
-        note_kept_packages(earlier, drafts.packages[0])
+    emptied = _continue_chains(earlier, drafts) if earlier and asked.segment else set()
     batch = open_batch(name[:ID_CHARACTERS])
     with claim_batch(batch, name) as lock:
         if lock is None:
@@ -104,12 +103,10 @@ def submit_batch(words: Sequence[str], options: JobOptions, wanted: BatchOptions
         runs = [BatchRun(place, file.name, drafts.names[place]) for place, file in enumerate(drafts.files)]
         with open_results(drafts, out) as saved:
             missing = saved.list_missing(is_forced=wanted.force)
-        outdated: set[str] = set()
-        if earlier and asked.segment:
-            outdated = list_outdated_runs(batch, drafts.packages[0]) & {drafts.names[place] for place in missing}
+        emptied &= {drafts.names[place] for place in missing}
         if is_same and not (asked.segment and wanted.force):
             planned = plan_runs(batch, runs, set(missing), is_forced=wanted.force)
-            runs = [fresh if fresh.digest in outdated else run for fresh, run in zip(runs, planned, strict=True)]
+            runs = [fresh if fresh.digest in emptied else run for fresh, run in zip(runs, planned, strict=True)]
         order = msgspec.structs.replace(
             build_order(name, words, options, fitted),
             name=drafts.template.name,
@@ -123,7 +120,7 @@ def submit_batch(words: Sequence[str], options: JobOptions, wanted: BatchOptions
             announce(fitted)
         if asked.segment:
             with connect() as compute:
-                store_terms(compute, batch, asked, fitted.draft, () if wanted.force else {*drafts.names} - outdated)
+                store_terms(compute, batch, asked, fitted.draft, () if wanted.force else {*drafts.names} - emptied)
         feeder = start_batch(batch, lock, order, runs, [name for name in options.env if "=" not in name])
         foreground.on_interruption(f"interrupted; batch {batch.id} goes on, and quorate cancel {batch.id} stops it")
     batch_process.await_start(batch, feeder)
@@ -131,9 +128,20 @@ def submit_batch(words: Sequence[str], options: JobOptions, wanted: BatchOptions
     return describe_started(batch, f"batch {batch.id}: {count}")
 
 
+def _continue_chains(batch: Batch, drafts: FileDrafts) -> set[str]:
+    """Give the drafts the packages of the batch's finished chains, whose results stay, and return the digests of the
+    runs whose chains were removed. Raises ContradictoryOptions."""
+    require_same_terms(batch, drafts.template, drafts.names, drafts.packages[0])
+    note_kept_packages(batch, drafts.packages[0])
+    for place, name in enumerate(drafts.names):
+        if (chain := Chain(batch, name)).is_finished():
+            drafts.packages[place] = chain.read_packages()
+    return list_emptied_runs(batch)
+
+
 def note_kept_packages(batch: Batch, packages: str) -> None:
-    """Say so if a chain of the batch continues with other packages than this command's."""
-    if any(chain.read_packages() != packages and not chain.is_finished() for chain in list_chains(batch)):
+    """Say so if a chain of the batch has other packages than this command's."""
+    if any(chain.read_packages() != packages for chain in list_chains(batch)):
         render.note_field("note", KEPT_PACKAGES)
 
 

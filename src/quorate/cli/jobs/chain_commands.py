@@ -30,7 +30,13 @@ from quorate.client.batches.starting import claim_batch, start_batch
 from quorate.client.batches.terms import COLLUDERS_PER_MILLE
 from quorate.client.blocking import connect
 from quorate.client.chains import rules
-from quorate.client.chains.chain_runs import begin_chain, list_outdated_runs, remove_chain, store_terms
+from quorate.client.chains.chain_runs import (
+    begin_chain,
+    list_emptied_runs,
+    remove_chain,
+    require_same_terms,
+    store_terms,
+)
 from quorate.client.chains.local_chains import open_local_chain, run_segments
 from quorate.client.chains.store import Chain
 from quorate.client.draft import Draft
@@ -88,8 +94,10 @@ class ChainCommand:
         name = digest("draft", run.digest.encode(), os.getcwdb()).hex()
         earlier = None if self.is_forced else find_batch(name[:ID_CHARACTERS])
         packages = rules.digest_packages(self.draft)
-        if earlier and (earlier.read_order().digest != name or list_outdated_runs(earlier, packages)):
+        if earlier and (earlier.read_order().digest != name or list_emptied_runs(earlier)):
             earlier = None
+        if earlier:
+            require_same_terms(earlier, self.draft, [run.digest], packages)
         if earlier and earlier.read_progress().done:
             chain_results.load_state(Chain(earlier, run.digest))  # the node may have lost its large files
             return Submitted(earlier, "finished", f"chain {earlier.id} has its result already; --force runs it again")
@@ -158,7 +166,7 @@ class ChainCommand:
         (run,) = batch.list_runs()
         chain = Chain(batch, run.digest)
         with connect() as compute:
-            if not compute.status(run.job).has_result:
+            if not (run.job and compute.status(run.job).has_result):
                 return ()
             (element,) = compute.result(run.job).elements()
             record, seen = rules.read_record(chain, compute.origin_of(run.job), element, self._exit_code)

@@ -112,7 +112,7 @@ def deliver_result(batch: Batch, where: Destination, output: OutputOptions, *, h
     if has_run and joined.log and not output.json:
         render.note(joined.log.decode(errors="replace").removesuffix("\n"))
     facts = {"job": job, "batch": batch.id, "chain": progress.chain, "paid_micro": progress.paid_micro}
-    facts["elapsed_ms"] = progress.chain.elapsed_ms
+    facts |= {"elapsed_ms": progress.chain.elapsed_ms, **batch_commands.warn_of_refuted_segment(batch)}
     summary = f"{progress.chain.describe()}; {in_credits(progress.paid_micro, rough=True)}"
     Delivery(chain, joined, job, facts, summary).hand_over(where, output)
     return 0
@@ -142,9 +142,10 @@ def show_result(batch: Batch, where: Destination, output: OutputOptions) -> int:
         return deliver_result(batch, where, output)
     if not output.json:
         batch_commands.note_unvoted_files(batch)
+    refutation = batch_commands.warn_of_refuted_segment(batch)
     saved = _save_states(batch, where.folder, output)
     if output.json:
-        render.say_json(describe_failure(progress, error) | {"files": saved_as_data(saved)})
+        render.say_json(describe_failure(progress, error) | refutation | {"files": saved_as_data(saved)})
     elif saved and progress.chain:
         what = "the last agreed state" if progress.chain.agreed == progress.chain.done else "the last state, unchecked"
         render.note_field("saved", "; ".join((f"{what}, not the final result", *run_summary.files_parts(saved))))
@@ -166,12 +167,18 @@ def _save_states(batch: Batch, out: Path | None, output: OutputOptions) -> list[
     saved = []
     for run, name in _name_runs(batch):
         chain = Chain(batch, run.digest)
-        if run.state != "done" and (count := chain.count_segments()):
+        if run.state == "done" or not (count := chain.count_segments()):
+            continue
+        try:
             files = list_contents(load_state(chain)[0].element.files)
-            folder = out / name if out else Path(f"unfinished-{batch.id}", name, f"segment-{count}")
-            saved += foreground.run(
-                partial(save_with_progress, files, partial(save_files, files, folder), json=output.json)
-            )
+        except errors.ResultGone as error:
+            if not name:
+                raise
+            render.note_field("note", render.printable(f"for {run.file}, {error.message}; {error.fix}"))
+            continue
+        folder = out / name if out else Path(f"unfinished-{batch.id}", name, f"segment-{count}")
+        save = partial(save_files, files, folder)
+        saved += foreground.run(partial(save_with_progress, files, save, json=output.json))
     return saved
 
 

@@ -109,6 +109,7 @@ def draft_each(
     if options.checkpoint_exit_code is not None:
         drafts.identity = identify_chain(template, words, list_typed(options))
         drafts.packages = dict.fromkeys(range(len(files)), digest_packages(template))
+        drafts.skips_missing = options.skip_missing
     return drafts
 
 

@@ -284,6 +284,10 @@ class Batch:
         with self.transaction() as database:
             return bool(database.execute("INSERT OR IGNORE INTO payments VALUES (?, ?)", (job, paid_micro)).rowcount)
 
+    def forget_payments(self) -> None:
+        with self.transaction() as database:
+            database.execute("DELETE FROM payments")
+
     def read_payments(self) -> Mapping[str, int]:
         """Return the price of each job that has ended, in micro-credits."""
         with self.transaction() as database:

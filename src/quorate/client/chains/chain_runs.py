@@ -7,8 +7,10 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import time
 from collections import deque
 from collections.abc import Callable, Collection, Sequence
+from functools import cache
 
 import msgspec
 
@@ -29,7 +31,7 @@ from quorate.client.formatting.units import short
 from quorate.client.functions.part_window import Part
 from quorate.client.keys.keyring import keyring_of
 from quorate.client.results.result import Result
-from quorate.client.wall_clock import now_ms
+from quorate.client.user_text.user_warnings import describe_refutation
 from quorate.crypto.segment_links import tag_input
 from quorate.market.amount_formatting import in_credits
 from quorate.model.demands import Proof
@@ -48,7 +50,7 @@ SEGMENT_ERRORS = (
 """After these errors a segment's result is of no use. After any other, a later process collects the same job again."""
 INPUTS = "input"
 STATE_WAIT_MS = HOUR_MS
-"""How long after the end of a segment its providers may take to deliver its large files."""
+"""How long the feeder tries to get the large files of a segment from its providers."""
 
 
 class _LostStateError(Exception):
@@ -65,6 +67,7 @@ def store_terms(compute: Quorate, batch: Batch, asked: Draft, fitted: Draft, kep
     """Store the terms for all further segments, and remove the batch's chains but those whose digests are `kept`.
 
     `fitted` is what `Client.fit` made of `asked`. Its fuel follows today's balance, so each segment chooses that again.
+    If no chain is kept, the budget no longer includes what the removed ones have cost.
     """
     create_tables(batch)
     if not fitted.is_here:
@@ -74,17 +77,26 @@ def store_terms(compute: Quorate, batch: Batch, asked: Draft, fitted: Draft, kep
     for chain in list_chains(batch):
         if chain.run not in kept:
             remove_chain(compute, chain)
+    if not kept and batch.exists():
+        batch.forget_payments()
 
 
-def list_outdated_runs(batch: Batch, packages: str) -> set[str]:
-    """Return the digests of the runs that have ended, but whose chains cannot give their results again. These have had
-    other `packages`, or a command was interrupted after it had removed them."""
-    outdated = set()
-    for run in batch.list_runs():
-        chain = Chain(batch, run.digest)
-        if chain.read_packages() != packages if chain.is_finished() else run.state == "done":
-            outdated.add(run.digest)
-    return outdated
+def list_emptied_runs(batch: Batch) -> set[str]:
+    """Return the digests of the runs that count as done, although an interrupted --force has removed their chains."""
+    return {run.digest for run in batch.list_runs(("done",)) if not Chain(batch, run.digest).is_finished()}
+
+
+def require_same_terms(batch: Batch, draft: Draft, runs: Sequence[str], packages: str) -> None:
+    """Raise ContradictoryOptions if a command with this draft and these `packages` must not get the results of the
+    batch's chains `runs`. Only the user may decide to discard them, because they are paid for."""
+    chains = [Chain(batch, run) for run in runs]
+    if any(chain.exists() for chain in chains):
+        rules.require_same_skipping(Chain(batch, TERMS).read_draft(), draft)
+    if all(chain.is_finished() for chain in chains) and any(chain.read_packages() != packages for chain in chains):
+        what = "chain" if batch.read_order().is_single_chain else "batch"
+        message = f"{what} {batch.id} has finished with another runtime, other packages or other libraries"
+        fix = f"quorate result {batch.id} gives that result; --force discards it, and runs and pays again"
+        raise errors.ContradictoryOptions(message, field=rules.FIELD, fix=fix)
 
 
 def begin_chain(compute: Quorate, chain: Chain, fitted: Draft, packages: str) -> None:
@@ -105,14 +117,32 @@ def _release_data(compute: Quorate, chain: Chain, kept: Sequence[str]) -> None:
             compute.remove_data(name)
 
 
+def _find_refutation(compute: Quorate, chain: Chain) -> errors.AlreadyRefuted | None:
+    """Return an error if a jury has refuted a segment of the chain, which makes all later ones wrong."""
+    with contextlib.suppress(errors.UnknownJob):  # the node removes the oldest jobs first
+        for job in reversed(chain.list_jobs()):
+            if message := describe_refutation(compute.status(job)):
+                fix = "the later segments depend on it, so add --force to the command to begin again"
+                return errors.AlreadyRefuted(message, field="job", fix=fix)
+    return None
+
+
+@cache
+def _note_first_failure_s(job: str) -> float:
+    """Return when this process first failed to get the job's state. Time during which the machine is off or asleep does
+    not count, because the providers could not deliver then."""
+    return time.monotonic()
+
+
 def _hold_state(compute: Quorate, view: JobView, name: str) -> DataSet:
     """Return the large files of a segment's result as the data set `name`. Raises _LostStateError."""
     try:
         return compute.add_result_data(view.job, name)
     except (errors.NotFinished, errors.BadCommitment, errors.ResultGone) as error:
         # An absent member may return with the files, or with the true list of chunks. The feeder waits out this error.
-        if not isinstance(error, errors.ResultGone) and now_ms() < view.ended_ms + STATE_WAIT_MS:
-            fix = "wait; an hour after its end, the segment goes to other providers"
+        began_s = _note_first_failure_s(view.job)
+        if not isinstance(error, errors.ResultGone) and 1000 * (time.monotonic() - began_s) < STATE_WAIT_MS:
+            fix = "wait; after an hour, the segment goes to other providers"
             raise errors.WorldError(error.message, field="result", fix=fix) from None
         raise _LostStateError(error.message) from None
 
@@ -130,13 +160,15 @@ class ChainDrafts:
         self.files: Sequence[EachFile] = describe_files([run.file for run in runs]) if order.pattern else []
         self.settings = order.settings
         self.packages: dict[int, str] = {}
+        self.skips_missing = rules.skips_missing(self.template)
         self.redraft = redraft
 
     def measure(self, place: int) -> int:
         return self.files[place].local.size_bytes if self.files else 0
 
     def draft(self, places: Sequence[int]) -> Draft:
-        return self.chains[places[0]].draft_next(self.template)
+        draft = self.chains[places[0]].draft_next(self.template)
+        return draft if self.files else dataclasses.replace(draft, name=self.template.name)
 
 
 class ChainRuns(BatchRuns):
@@ -168,6 +200,14 @@ class ChainRuns(BatchRuns):
             latest = self._drafts.chains[place].find_latest()
             assert latest is not None
             self._batch.record_states([(place, "failed" if error else "done", latest.job, error)])
+
+    def _start(self, compute: Quorate) -> StartedFiles | None:
+        (place,) = self._waiting[0].places
+        if error := _find_refutation(compute, self._drafts.chains[place]):
+            self._batch.record_states([(place, "failed", "", error)])
+            self._waiting.popleft()
+            return None
+        return super()._start(compute)
 
     def _fit(self, compute: Quorate, places: Sequence[int]) -> Fitted:
         chain = self._drafts.chains[places[0]]

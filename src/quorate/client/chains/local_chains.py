@@ -81,7 +81,9 @@ def run_segments(
     `packages` is the digest that a new chain stores. `review` raises an error for a segment that has lacked something.
     """
     terms = runnable_here(pack_for_this_machine(rules.start_chain(asked, exit_code)))
-    if not chain.count_segments():
+    if chain.count_segments():
+        rules.require_same_skipping(chain.read_draft(), terms)
+    else:
         chain.begin(terms, packages)
     while True:
         draft = with_machine_limits(_with_current_inputs(chain, chain.draft_next(terms), terms), chain.batch.folder)

@@ -43,13 +43,14 @@ FUEL_FIRST = (
     "stopped when its own clock shows a fifth of the time limit"
 )
 LESS_FUEL = "to get the files of a WebAssembly segment, pass a --fuel that runs out before its time does"
-KEPT_PACKAGES = "an unfinished chain keeps the runtime and packages that it began with; --force begins again"
+KEPT_PACKAGES = "a chain keeps the runtime and packages that it began with; --force begins again"
 CHANGEABLE_OPTIONS = frozenset(
     {
         *("hours", "run_seconds", "memory_mib", "fuel", "output_kib", "storage_mib", "bandwidth_kib", "budget"),
         *("match_seconds", "transfer_seconds", "wait_seconds", "verify_seconds", "name"),
         # These only decide which files or which image are sent, and the digest covers those.
-        *("send_needed", "skip_missing", "container", "share_private_image"),
+        *("send_needed", "container", "share_private_image"),
+        "skip_missing",  # it may be added, but `require_same_skipping` refuses a command that drops it
     }
 )
 """A command that differs only in these options continues the same chain."""
@@ -108,6 +109,18 @@ def digest_packages(draft: Draft) -> str:
     workspace = decode(draft.input, RunInput).workspace
     files = [file for file in workspace.files if file.path.startswith(PACKAGES) and file.path != workspace.name]
     return digest("draft", *draft.modules, msgspec.msgpack.encode(files)).hex()
+
+
+def skips_missing(draft: Draft) -> bool:
+    return bool(draft.origin and draft.origin.skips_missing)
+
+
+def require_same_skipping(stored: Draft, asked: Draft) -> None:
+    """Raise ContradictoryOptions if a chain has had --skip-missing, and the command that continues it does not."""
+    if skips_missing(stored) and not skips_missing(asked):
+        message = "an earlier command has run this chain with --skip-missing, so its segments may have lacked files"
+        fix = "pass --skip-missing to accept them, or --force to begin again"
+        raise errors.ContradictoryOptions(message, field="skip-missing", fix=fix)
 
 
 def start_chain(draft: Draft, exit_code: int) -> Draft:

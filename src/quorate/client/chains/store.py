@@ -133,6 +133,11 @@ class Chain:
             row = database.execute(query, (self.run, skip)).fetchone()
         return SegmentRow(*row[1:]) if row else None
 
+    def list_jobs(self) -> list[str]:
+        with self.batch.transaction() as database:
+            rows = database.execute("SELECT job FROM segments WHERE run = ? ORDER BY number", (self.run,))
+            return [job for (job,) in rows]
+
     def count_segments(self) -> int:
         latest = self.find_latest()
         return latest.number if latest else 0

@@ -149,6 +149,8 @@ class FileDrafts:
         self.settings = digest_settings(template)
         self.packages: dict[int, str] = {}
         """The digest of the packages of each run that is a chain, whose name omits them."""
+        self.skips_missing = False
+        """Whether the runs are chains with --skip-missing, which their names omit too."""
         self._submitted_settings: str | None = None
 
     @cached_property

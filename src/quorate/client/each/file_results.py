@@ -34,7 +34,8 @@ class SavedRun(msgspec.Struct, frozen=True):
     """A run's saved results. `files` maps each path in the directory `part` to its size and modification time.
 
     `name` is the run's digest, or empty if the run has to be repeated. `settings` is the digest of its time zone and
-    environment, which releases before 0.7.0 did not record. Only a chain has a digest of its `packages`.
+    environment, which releases before 0.7.0 did not record. Only a chain has a digest of its `packages`, and records
+    whether it `skips_missing` files.
     """
 
     part: str
@@ -43,6 +44,7 @@ class SavedRun(msgspec.Struct, frozen=True):
     paid_micro: int = 0
     settings: str = ""
     packages: str = ""
+    skips_missing: bool = False
 
 
 class Ending(NamedTuple):
@@ -59,6 +61,7 @@ class NamedRuns(Protocol):
     files: Sequence[EachFile]
     settings: str
     packages: dict[int, str]
+    skips_missing: bool
 
     @property
     def names(self) -> list[str]: ...
@@ -89,6 +92,7 @@ class FileResults:
                 self._journal.add(msgspec.structs.replace(run, name=""))
             is_same = run.name == self._drafts.names[place] and run.settings in ("", self._drafts.settings)
             is_same &= run.packages == self._drafts.packages.get(place, "")
+            is_same &= self._drafts.skips_missing or not run.skips_missing
             if is_forced or not is_same or len(self._list_intact(run)) < len(run.files):
                 missing.append(place)
             else:
@@ -124,8 +128,8 @@ class FileResults:
         # If a result could not be saved at its own path, the next command must repeat the run.
         is_done = error is None and not any(file.how in ("withheld", "beside") for file in saved)
         name = self._drafts.names[place] if is_done else ""
-        packages = self._drafts.packages.get(place, "")
-        self._journal.add(SavedRun(folder, name, stamps, paid_micro, self._drafts.settings, packages))
+        terms = (self._drafts.settings, self._drafts.packages.get(place, ""), self._drafts.skips_missing)
+        self._journal.add(SavedRun(folder, name, stamps, paid_micro, *terms))
         self.saved += saved
         if element.unchecked:
             self._keep_unchecked(place, element.unchecked, job)
