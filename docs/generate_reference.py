@@ -59,7 +59,7 @@ DEEP_PATHS = {
     "quorate.receipt.chain": "ChainCheck verify_chain",
     "quorate.receipt.evm": "contract_source",
     "quorate.receipt.verify": "to_json",
-    "quorate.scripts.excluded_files": "is_secret",
+    "quorate.scripts.excluded_files": "is_left_out",
 }
 """The other names that a release promises. If such a module moves, `quorate.released_paths` forwards its old path."""
 PYTHON_PAGES = {

@@ -21,7 +21,7 @@ from quorate import errors
 from snakemake_executor_plugin_quorate import results
 from snakemake_executor_plugin_quorate.commands import read_script
 from snakemake_executor_plugin_quorate.records import Records
-from snakemake_executor_plugin_quorate.refusals import is_below, list_unchecked_logs, require_servable
+from snakemake_executor_plugin_quorate.refusals import is_below, join_some, list_unchecked_logs, require_servable
 from snakemake_executor_plugin_quorate.runner import MICRO, Runner, locate_work
 from snakemake_executor_plugin_quorate.settings import ExecutorSettings
 from snakemake_executor_plugin_quorate.steps import (
@@ -34,12 +34,6 @@ from snakemake_executor_plugin_quorate.steps import (
 )
 
 THREADS_MAX = 256
-NAMES_SHOWN = 8
-
-
-def _join_some(names: list[str]) -> str:
-    shown = ", ".join(map(repr, names[:NAMES_SHOWN]))
-    return f"{shown} and {len(names) - NAMES_SHOWN} more" if len(names) > NAMES_SHOWN else shown
 
 
 class Executor(AbstractExecutor):
@@ -69,10 +63,12 @@ class Executor(AbstractExecutor):
     def _runner(self) -> Runner:
         return Runner(quorate.connect(), self._settings, self._say)
 
-    def _say(self, note: str) -> None:
-        """Print a note once. As with Apptainer, a rule never runs through an entry point, so that is no news."""
-        if note and note not in self._said and "use_entrypoint" not in note:
-            self._said.add(note)
+    def _say(self, note: str, topic: str = "") -> None:
+        """Print a note, unless it or another on its topic has been printed."""
+        # As with Apptainer, a rule never runs through an entry point, so that is no news. Only its text
+        # identifies that note.
+        if note and (topic or note) not in self._said and "use_entrypoint" not in note:
+            self._said.add(topic or note)
             self.logger.warning(f"quorate: {note}")
 
     def _require_usable_settings(self) -> None:
@@ -127,6 +123,8 @@ class Executor(AbstractExecutor):
         except (WorkflowError, quorate.QuorateError, OSError) as error:
             self.report_job_error(info, msg=f"{error}\n")
             return
+        for topic, note in step.notes.items():
+            self._say(note, topic)
         is_unchecked = not step.is_voted or self._reads_unchecked(job, list(step.inputs.values()))
         job.register()  # if Snakemake is killed while it saves the outputs, they count as incomplete
         self.report_job_submission(info)
@@ -157,7 +155,7 @@ class Executor(AbstractExecutor):
         """Run the step and save what it returns. Return the local files of its data set, by the set's name."""
         compute = runner.compute
         view = runner.run(step)
-        result = compute.wait(view.job)
+        result = results.fetch_result(compute, view)
         receipt = results.save_receipt(compute, step, view.job)
         for path in step.logs:  # a later run with another target no longer knows them as logs
             self._unchecked.put(path, step.rule)
@@ -182,9 +180,7 @@ class Executor(AbstractExecutor):
         results.list_receipt(step, receipt, check)
         self.logger.info(f"quorate: rule {step.rule}: {check}; {receipt}")
         if undeclared := results.list_undeclared(step, result):
-            self.logger.info(
-                f"quorate: rule {step.rule} does not declare {_join_some(undeclared)}, so that is not kept"
-            )
+            self.logger.info(f"quorate: rule {step.rule} does not declare {join_some(undeclared)}, so that is not kept")
         return self._keep_large_files(runner, step, result)
 
     def _keep_large_files(self, runner: Runner, step: Step, result: quorate.Result) -> dict[str, list[str]]:
@@ -248,7 +244,7 @@ class Executor(AbstractExecutor):
             is_tainted = job.is_local and job.output and self._reads_unchecked(job, [])
             paths += [str(path) for path in job.output if is_tainted or os.path.relpath(path) in unchecked]
         if paths := sorted(filter(os.path.exists, paths)):
-            self._say(f"UNCHECKED, because they come from one provider or depend on such a file: {_join_some(paths)}")
+            self._say(f"UNCHECKED, because they come from one provider or depend on such a file: {join_some(paths)}")
 
     def shutdown(self) -> None:
         self._pool.shutdown()
@@ -267,14 +263,13 @@ class Executor(AbstractExecutor):
 
 def _translate(error: Exception) -> str:
     """Return the error's line, with this plugin's options where Quorate's own advice would not help."""
-    if isinstance(error, errors.PolicyRefused) and "share_private_image" in error.fix:
+    if isinstance(error, errors.PolicyRefused) and any(map(_is_sharing_option, error.advice.parts)):
         return f"{error.message}; fix: to accept that, pass --quorate-share-private-image"
-    if isinstance(error, errors.JobRejected) and "disagree" in error.message:
-        cause = error.message.partition("; fix:")[0]
-        if "only some providers reached" in cause:
-            return f"{cause}; fix: {results.LIMITS_FIX}"
-        return f"{cause}; fix: make the rule's outputs repeatable, or pass --quorate-unchecked with its name"
     if isinstance(error, errors.CohortTooLarge):
-        cause = error.message.partition("; fix:")[0]
+        cause, _ = errors.cause_and_fix(error.message)
         return f"{cause}; fix: add providers that run containers, or ask for less with --set-threads or --set-resources"
     return str(error)
+
+
+def _is_sharing_option(advice: object) -> bool:
+    return isinstance(advice, errors.Options) and "share_private_image" in advice.values

@@ -11,7 +11,8 @@ from snakemake_interface_common.exceptions import WorkflowError
 from snakemake_interface_executor_plugins.settings import DeploymentMethod
 
 PATTERN_CHARACTERS = frozenset("*?[]{}\\")
-OUTPUTS_MAX = 64  # a job can have this many patterns
+OUTPUTS_MAX = 63  # a job can have 64 patterns, and the plugin needs one
+NAMES_SHOWN = 8
 SPECIAL_RESOURCES = ("gpu", "gpus", "nvidia_gpu", "gpu_model", "mpi")
 
 
@@ -20,6 +21,11 @@ def refuse(job: Any, cause: str, other_fix: str = "") -> WorkflowError:
     local = f"run it on this machine, with `localrules: {job.name}` or --quorate-local {job.name}"
     fix = f"{other_fix}, or {local}" if other_fix else local
     return WorkflowError(f"rule {job.name} cannot run on Quorate, because it {cause}; fix: {fix}")
+
+
+def join_some(names: list[str]) -> str:
+    shown = ", ".join(map(repr, names[:NAMES_SHOWN]))
+    return f"{shown} and {len(names) - NAMES_SHOWN} more" if len(names) > NAMES_SHOWN else shown
 
 
 def is_inside(path: str) -> bool:

@@ -13,7 +13,7 @@ from quorate.receipt.verify import to_json
 from snakemake_executor_plugin_quorate.records import STATE_DIRECTORY
 from snakemake_executor_plugin_quorate.refusals import is_below
 from snakemake_executor_plugin_quorate.runner import locate_work
-from snakemake_executor_plugin_quorate.steps import Step, place_in_job
+from snakemake_executor_plugin_quorate.steps import EXECUTABLES_FILE, Step, place_in_job
 
 RECEIPTS = Path("quorate-receipts")
 LINES_SHOWN = 5
@@ -25,6 +25,18 @@ class Printed(NamedTuple):
 
     content: bytes
     path: Path
+
+
+def fetch_result(compute: quorate.Quorate, view: quorate.JobView) -> quorate.Result:
+    """Return the result of a settled job. Raises QuorateError, with this plugin's advice if the vote has split."""
+    try:
+        return compute.wait(view.job)
+    except errors.JobRejected as error:
+        if not view.has_split_vote:
+            raise
+        cause, _ = errors.cause_and_fix(error.message)
+        fix = "make the rule's outputs repeatable, or pass --quorate-unchecked with its name"
+        raise errors.JobRejected(cause, fix=f"{fix}; if a provider reached a limit, {LIMITS_FIX}") from None
 
 
 def save_receipt(compute: quorate.Quorate, step: Step, job: str) -> Path:
@@ -60,8 +72,12 @@ def save_logs(compute: quorate.Quorate, step: Step, result: quorate.Result) -> P
 def save_outputs(step: Step, result: quorate.Result, umask: int) -> None:
     """Download the result, and move only the declared outputs into the workflow. Raises QuorateError and OSError."""
     downloads = locate_work(step) / result.job  # files of an earlier job must not get into a directory output
-    for path in result.save(downloads):
-        path.chmod(0o666 & ~umask)
+    paths = result.save(downloads)
+    executables = {downloads / os.fsdecode(name) for name in (downloads / EXECUTABLES_FILE).read_bytes().split(b"\0")}
+    saved_ns = max(path.stat().st_mtime_ns for path in paths)
+    for path in paths:
+        path.chmod((0o777 if path in executables else 0o666) & ~umask)
+        os.utime(path, ns=(saved_ns, saved_ns))  # by the order of downloads, an index could be older than its data
     for output in sorted(step.outputs):
         if not is_below(os.path.dirname(output), step.outputs):  # otherwise it has moved with its directory
             if os.path.isdir(output):

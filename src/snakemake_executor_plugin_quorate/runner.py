@@ -8,11 +8,12 @@ import os
 import secrets
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from pathlib import Path
 
 import quorate
 from quorate import errors
+from snakemake_executor_plugin_quorate.metadata import METADATA_SCRIPT, write_metadata_script
 from snakemake_executor_plugin_quorate.records import STATE_DIRECTORY, Records
 from snakemake_executor_plugin_quorate.settings import ExecutorSettings
 from snakemake_executor_plugin_quorate.steps import Step, stamp_file
@@ -26,6 +27,10 @@ DATA_SETS_MAX = 6  # a job has at most eight, and its image and its other large 
 WHAT_IS_SENT = (
     "the providers of each job can read its command, its inputs, the files that its command, its params or "
     "--quorate-files name, the variables of `envvars:` and, for a script, the workflow's config"
+)
+WHAT_DIFFERS = (
+    "inputs keep their dates to the second, but not their owner; a date that a command sets itself, as cp -p and unzip "
+    "do, is not kept, and statically linked programs may see wrong dates"
 )
 LOST_PROVIDERS = ("TransferTimeout", "VerifyTimeout", "JobRejected", "MatchTimeout")
 
@@ -59,17 +64,33 @@ class Runner:
         draft, quote = self.compute.fit(self._build_draft(step, budget_micro))
         if quote.error:
             raise getattr(errors, quote.error, errors.JobFailed)(quote.detail)
-        for sentence in (WHAT_IS_SENT, *quote.who_sees):
+        for sentence in (WHAT_IS_SENT, *quote.who_sees, WHAT_DIFFERS):
             self._say(sentence)
         return draft, quote
 
     def _build_draft(self, step: Step, budget_micro: int | None = None) -> quorate.Draft:
         data, covered = self._find_data_sets(step)
+        draft = self._build_container(step, data, covered, budget_micro)
+        # Only a draft tells which files Quorate treats as large.
+        if uploaded := {file.path for file in draft.local_files}.intersection(step.inputs):
+            draft = self._build_container(step, data, covered, budget_micro, uploaded)
+        if covered or uploaded:
+            self._say(
+                f"rule {step.rule} does not see the dates and permissions of its large inputs; if its result "
+                f"depends on them, as with gzip, tar or make, pass --quorate-local {step.rule}"
+            )
+        return draft
+
+    def _build_container(
+        self, step: Step, data: list[str], covered: set[str], budget_micro: int | None, uploaded: Collection[str] = ()
+    ) -> quorate.Draft:
+        """Build the job. Its large inputs are those that the sets `data` have `covered`, and the `uploaded` ones."""
+        added = {**step.added, METADATA_SCRIPT: write_metadata_script(step.metadata, covered.union(uploaded))}
         files = []
         for name, path in step.inputs.items():
             if name not in covered:
                 files.append(f"./{path}" if name == path else f"{name}={os.path.abspath(path)}")
-        for name, content in step.added.items():
+        for name, content in added.items():
             source = locate_work(step) / name
             source.parent.mkdir(parents=True, exist_ok=True)
             source.write_bytes(content)
@@ -131,17 +152,23 @@ class Runner:
             return ""
         with contextlib.suppress(errors.UnknownJob):
             view = self.compute.status(record["job"])
-            # A tag in a registry may name another image by now.
-            is_same = record["digest"] == digest and self._build_draft(step).program.digest.hex() == view.program
+            is_same = record["digest"] == digest and view.program in self._list_programs(step)
             if is_same and (view.has_result or not view.ended):
                 self._say(f"rule {step.rule} continues with job {view.job[:12]}")
                 with self._money:
                     self._held_micro[view.job] = view.price_max_micro
                 return view.job
+            if not is_same:
+                self._say(f"rule {step.rule}, its image or an input has changed, so job {view.job[:12]} is replaced")
             if not view.ended:
                 self.compute.cancel(view.job)
         self.jobs.remove(step.name)
         return ""
+
+    def _list_programs(self, step: Step) -> set[str]:
+        """Return the programs with which the step could run now. A tag in a registry may name another image than
+        before, and the program of a large image also depends on the providers' release."""
+        return {variant.program.digest.hex() for variant in self._build_draft(step).variants}
 
     def _submit_when_possible(self, step: Step, digest: str) -> str:
         deadline = time.monotonic() + SHORTAGE_S_MAX

@@ -15,15 +15,26 @@ from typing import Any
 
 from snakemake.resources import Resources
 
-from quorate.scripts.excluded_files import is_secret
+from quorate.scripts.excluded_files import is_left_out
 from snakemake_executor_plugin_quorate.commands import STEP_DIRECTORY, build_command, choose_tmpdir, name_shell
-from snakemake_executor_plugin_quorate.refusals import is_inside, list_unchecked_logs, refuse
+from snakemake_executor_plugin_quorate.metadata import METADATA_SCRIPT, Metadata, read_metadata
+from snakemake_executor_plugin_quorate.refusals import is_inside, join_some, list_unchecked_logs, refuse
 from snakemake_executor_plugin_quorate.settings import ExecutorSettings
 
 RESERVED_NAMES = ("dev", "resume", "tmp", "usr")
 """A job can neither receive nor return a directory with one of these names, so it gets a link in its place."""
 OUTSIDE_DIRECTORY = f"{STEP_DIRECTORY}/root"
 """The directory of a job that holds the files from outside the working directory, by their absolute paths."""
+EXECUTABLES_FILE = f"{STEP_DIRECTORY}/executables"
+"""The file in which a job lists its executable outputs, because a result has no permissions."""
+LIST_EXECUTABLES = r"""list_executables() {
+    for path do
+        if [ -L "$path" ]; then continue
+        elif [ -d "$path" ]; then list_executables "$path"/* "$path"/.[!.]* "$path"/..?*
+        elif [ -x "$path" ]; then printf '%s\0' "$path"
+        fi
+    done
+}"""
 THREAD_VARIABLES = (
     *(f"{library}_NUM_THREADS" for library in ("OMP", "GOTO", "OPENBLAS", "MKL", "NUMEXPR")),
     "VECLIB_MAXIMUM_THREADS",
@@ -36,7 +47,9 @@ class Step:
     """A container job. Local paths are relative to the working directory, unless they are outside it.
 
     `inputs` has the local path of each file by its path in the job, and `added` the files that the plugin has made.
-    `script` is the standard input of `shell`.
+    `script` is the standard input of `shell`. The digest omits `metadata`, because the stamps cover that of files, and
+    Snakemake itself changes the date of a directory whenever it removes or prepares an output there. `notes` has
+    warnings for the user by their topic.
     """
 
     rule: str
@@ -52,6 +65,8 @@ class Step:
     logs: list[str]
     inputs: dict[str, str] = field(default_factory=dict)
     added: dict[str, bytes] = field(default_factory=dict)
+    metadata: list[Metadata] = field(default_factory=list, repr=False)
+    notes: dict[str, str] = field(default_factory=dict, repr=False)
     script: str = ""
 
     @property
@@ -62,8 +77,8 @@ class Step:
 
     @property
     def patterns(self) -> list[str]:
-        """The patterns of the vote. Without outputs, the providers vote on the exit code and an empty file."""
-        return [place_in_job(path) for path in self.outputs] or [f"{STEP_DIRECTORY}/done"]
+        """The patterns of the vote."""
+        return [*map(place_in_job, self.outputs), EXECUTABLES_FILE]
 
     def compute_digest(self) -> str:
         """Return a digest that changes with the command, the limits, a saved image, or any input."""
@@ -150,7 +165,15 @@ def build_step(job: Any, settings: ExecutorSettings, unchecked_logs: Collection[
     step = outline_step(job, settings)
     command = build_command(job)
     step.added = {**command.files, f"{STEP_DIRECTORY}/command": command.text.encode()}
-    paths = _select_paths(job, settings, command.text, set(unchecked_logs) - set(step.logs))
+    other_logs = set(unchecked_logs) - set(step.logs)
+    left_out: list[str] = []
+    extras = [path for top in settings.files for path in _list_sendable(top, left_out)]
+    paths = _select_paths(job, extras, command.text, other_logs)
+    if left_out := sorted({*left_out, *extras}.difference(paths)):
+        step.notes["left out"] = (
+            f"--quorate-files leaves out {join_some(left_out)}, as hidden files, credentials, tool directories or "
+            "unchecked files; name one there to send it"
+        )
     directories = [choose_tmpdir(job), *filter(os.path.isdir, paths), *map(os.path.dirname, (*job.output, *job.log))]
     links = dict(command.links)
     for path in (*job.output, *job.log):
@@ -163,27 +186,33 @@ def build_step(job: Any, settings: ExecutorSettings, unchecked_logs: Collection[
             step.inputs[place_in_job(path)] = os.path.relpath(path) if is_inside(path) else os.path.abspath(path)
             if not is_inside(path):
                 links[path] = place_in_job(path)
+    step.metadata = [_describe_input(path) for path in dict.fromkeys(paths) if _is_sent(path, step)]
     step.script = "\n".join(_write_script(job, directories, links)) + "\n"
-    known = set(map(os.path.relpath, (*step.inputs.values(), *step.outputs, *step.logs)))
-    for pattern in _list_partial_patterns(command.text, known):
-        fix = "declare them as inputs, pass them with --quorate-files"
-        raise refuse(job, f"has the pattern {pattern}, which matches files that are not sent", fix)
+    _check_unsent_files(job, step, command.text)
     return step
 
 
-def _select_paths(job: Any, settings: ExecutorSettings, command: str, other_logs: set[str]) -> list[str]:
+def _is_sent(path: str, step: Step) -> bool:
+    return place_in_job(path) in step.inputs or os.path.isdir(path)
+
+
+def _describe_input(path: str) -> Metadata:
+    if os.path.isdir(path):
+        return read_metadata(path, path, path)
+    return read_metadata(path, place_in_job(path) if is_inside(path) else path, place_in_job(path))
+
+
+def _select_paths(job: Any, extras: list[str], command: str, other_logs: set[str]) -> list[str]:
     """Return the files and directories to send. Raise WorkflowError if the rule names one that is withheld, because
     its command might then succeed with another result."""
-    paths = [path for top in job.input for path in _walk(str(top), takes_hidden=True)]
-    for top in settings.files:
-        found = (path for path in _walk(top, takes_hidden=False) if os.path.relpath(path) not in other_logs)
-        paths += [path for path in found if path == top or not is_secret(Path(path), Path(top))]
+    paths = [path for top in job.input for path in _walk(str(top))]
+    paths += [path for path in extras if os.path.relpath(path) not in other_logs]
     chosen = set(map(os.path.relpath, paths))
     # Few workflows declare their scripts as inputs.
     parameters = list(_list_strings(list(job.params)))
     words = {*parameters, *re.findall(r"[\w./+-]+", " ".join((command, *parameters)))}
     for path in sorted(word for word in words if _is_workflow_file(job, word)):
-        if os.path.relpath(path) not in chosen and (_is_hidden(job, path) or is_secret(Path(path), Path())):
+        if os.path.relpath(path) not in chosen and (_is_hidden(job, path) or is_left_out(Path(path), Path())):
             fix = f"let providers read it with --quorate-files {path}"
             raise refuse(job, f"names {path}, which is hidden or may hold a secret", fix)
         paths.append(path)
@@ -192,22 +221,48 @@ def _select_paths(job: Any, settings: ExecutorSettings, command: str, other_logs
     return paths
 
 
-def _list_partial_patterns(command: str, known: set[str]) -> Iterator[str]:
-    """Yield the patterns that match more files here than in the job. A lone `*` is more often a multiplication."""
-    for word in sorted(set(re.findall(r"[\w./+*-]+", command))):
-        if "*" in word and re.search(r"\w", word) and is_inside(word):
-            matches = filter(os.path.isfile, glob.iglob(word))
-            if any(os.path.relpath(path) not in known for path in matches):
-                yield word
+def _list_sendable(top: str, left_out: list[str]) -> Iterator[str]:
+    """Yield a path of --quorate-files and what may be sent below it, and add the rest to `left_out`."""
+    yield top
+    for name in sorted(os.listdir(top)) if os.path.isdir(top) else ():
+        path = os.path.join(top, name)
+        if name.startswith(".") or is_left_out(Path(path), Path(top)):
+            left_out.append(path)
+        else:
+            yield from _list_sendable(path, left_out)
 
 
-def _walk(top: str, *, takes_hidden: bool) -> Iterator[str]:
+def _check_unsent_files(job: Any, step: Step, command: str) -> None:
+    """Refuse a pattern that matches more files here than in the job. A directory that has more files here gets only a
+    note, because a rule often names one just to write there."""
+    known = set(map(os.path.relpath, (*step.inputs.values(), *step.outputs, *step.logs)))
+    text = re.sub("[\"']", "", " ".join((command, *_list_strings(list(job.params))))).replace("[^", "[!")
+    for word in filter(is_inside, sorted(set(re.findall(r"[\w./+*?!\[\]-]+", text)))):
+        if _is_pattern(word) and _has_other_file(glob.iglob(word, recursive=True), known):
+            fix = "declare them as inputs, pass them with --quorate-files"
+            raise refuse(job, f"has the pattern {word}, which matches files that are not sent", fix)
+        if os.path.isdir(word) and _has_other_file(glob.iglob(f"{word}/**", recursive=True), known):
+            step.notes[f"directory of {job.name}"] = (
+                f"rule {job.name} names the directory {word!r}, but does not see all files there; "
+                "if it reads them, declare them as inputs or pass --quorate-files"
+            )
+
+
+def _is_pattern(word: str) -> bool:
+    """A lone `*` is more often a multiplication, and a lone `[a-z]*` a regular expression."""
+    return bool(set(word) & set("*?[") and re.search(r"\w", re.sub(r"\[.*?\]", "", word)))
+
+
+def _has_other_file(paths: Iterator[str], known: set[str]) -> bool:
+    return any(os.path.isfile(path) and os.path.relpath(path) not in known for path in paths)
+
+
+def _walk(top: str) -> Iterator[str]:
     """Yield a path, and all files and directories below it."""
     yield top
     if os.path.isdir(top):
         for name in sorted(os.listdir(top)):
-            if takes_hidden or not name.startswith("."):
-                yield from _walk(os.path.join(top, name), takes_hidden=takes_hidden)
+            yield from _walk(os.path.join(top, name))
 
 
 def _list_strings(value: object) -> Iterator[str]:
@@ -248,13 +303,14 @@ def _write_script(job: Any, directories: list[str], links: dict[str, str]) -> It
     yield f"mkdir -p -- {shlex.join(sorted(set(filter(None, directories))))}"
     for path, target in links.items():
         yield f"link {quote(path)} {quote(target)}"
+    yield f". {METADATA_SCRIPT}"
     yield f"{quote(name_shell(job))} {STEP_DIRECTORY}/command </dev/null"
     for output in sorted(job.output):
         yield from _collect_output(job, output)
+    yield LIST_EXECUTABLES
+    yield f"list_executables {shlex.join(f'./{place_in_job(path)}' for path in job.output)} >{EXECUTABLES_FILE}"
     if leftovers := [*reserved, *(path for path in job.output if not is_inside(path))]:
         yield f"rm -rf -- {shlex.join(leftovers)}"  # the log would report these as left out
-    if not job.output:
-        yield f": >{STEP_DIRECTORY}/done"
 
 
 def _collect_output(job: Any, output: Any) -> Iterator[str]:

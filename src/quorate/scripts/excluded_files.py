@@ -95,13 +95,20 @@ def match_files(pattern: str) -> Iterator[str]:
             yield path
 
 
-def is_secret(file: Path, within: Path) -> bool:
-    """Return whether a file holds keys or credentials, or is in a directory below `within` that does, like `.ssh`.
+def is_left_out(path: Path, within: Path) -> bool:
+    """Return whether Quorate leaves out a file or a directory when it sends the directory that contains it.
+
+    It leaves out keys and credentials, the directories of tools, and unchecked or unfinished results.
 
     Args:
-        file: The path of the file. It is judged by its name and, for settings and keys, by its content.
-        within: The directory at the start of `file` that the user has chosen, and whose own name does not count.
+        path: The file or directory. It is judged by its name and, for settings and keys, by its content.
+        within: The directory at the start of `path` that the user has chosen, and whose own name does not count.
     """
+    return not Sieve().passes(path, within, is_folder=path.is_dir())
+
+
+def is_secret(file: Path, within: Path) -> bool:
+    """Return whether a file holds keys or credentials, or is in a directory below `within` that does, like `.ssh`."""
     real = Path(os.path.realpath(file)) if os.path.islink(file) else file
     folders = file.parts[len(within.parts) : -1] + (real.parts[-2:-1] if real is not file else ())
     if _SECRET_FOLDERS.intersection(folders) or has_secret_name(file.name) or has_secret_name(real.name):

@@ -18,12 +18,13 @@ from tests.support.patience import HUNG_S
 from tests.support.programs.images import require_containers
 
 from quorate.execute.containers.packing import layer_of_programs, oci_archive, tar_of
+from quorate.execute.sandbox.command import LARGE_INPUT_DATE_S
 from quorate.node.deployment.configs import Switches
 
 pytest.importorskip("snakemake", reason="the plugin needs the extra [snakemake]")
 pytestmark = pytest.mark.slow
 
-PROGRAMS = ("bash", "cat", "cp", "head", "ln", "mkdir", "mv", "rm", "sleep", "sort", "wc")
+PROGRAMS = ("bash", "cat", "chmod", "cp", "head", "ln", "mkdir", "mv", "rm", "sleep", "sort", "stat", "touch", "wc")
 
 
 @pytest.fixture(scope="module")
@@ -143,6 +144,52 @@ def test_the_files_that_a_command_names_are_sent(flow: Workflow) -> None:
     )
     flow.run()
     assert flow.read("joined.txt") == "first.txt\nsecond.txt\n"
+
+
+def test_a_rule_sees_the_dates_and_permissions_of_its_inputs(flow: Workflow) -> None:
+    modes = {"data/it's": 0o640, "data/tool": 0o755, "data": 0o750, "tmp/index": 0o444, "../outside": 0o600}
+    for date_s, (path, mode) in enumerate(modes.items(), 1_500_000_000):
+        if path != "data":
+            flow.write(path, "content")
+        (flow.folder / path).chmod(mode)
+        os.utime(flow.folder / path, (0, date_s + 0.5))
+    layers = [layer_of_programs(*PROGRAMS), tar_of({"etc/ld.so.preload": b""})]
+    (flow.folder / "unpinned.tar").write_bytes(oci_archive(layers, {}))
+    listing = "stat -c '%n %F %a %Y' data data/* tmp/index ../outside"
+    flow.write(
+        "Snakefile",
+        f"""
+        rule disk:
+            input: "data", "tmp/index", "../outside"
+            output: directory("disk")
+            shell: "mkdir {{output}}; {listing} > {{output}}/seen; cp data/tool {{output}}/.tool"
+        use rule disk as memory with:
+            output: directory("memory")
+            resources: mem_mib=300, disk_mib=100
+        use rule disk as unpinned with:
+            output: directory("unpinned")
+            container: "unpinned.tar"
+        """,
+    )
+    printed = flow.run("disk", "memory", "unpinned")
+    assert printed.count("3 of 3 agree") == 3
+    assert "does not" not in printed  # no input has come back as an undeclared file
+    assert [log.read_text() for log in (flow.folder / ".snakemake/quorate/logs").iterdir()] == ["", "", ""]
+    expected = subprocess.check_output(["bash", "-c", listing], cwd=flow.folder, text=True)
+    for rule in ("disk", "memory", "unpinned"):
+        assert flow.read(f"{rule}/seen") == expected, rule
+        tool, seen = ((flow.folder / rule / name).stat() for name in (".tool", "seen"))
+        assert (tool.st_mode & 0o100, seen.st_mode & 0o100, tool.st_mtime_ns) == (0o100, 0, seen.st_mtime_ns)
+
+
+def test_a_large_input_is_not_copied_for_its_date_and_its_index_is_newer(flow: Workflow) -> None:
+    for date_s, name in enumerate(("large", "index"), 1_500_000_000):
+        flow.write(name, "content")
+        os.truncate(flow.folder / name, 70_000_000 if name == "large" else 1)
+        os.utime(flow.folder / name, (date_s, date_s))
+    flow.write("Snakefile", 'rule look:\n    output: "seen"\n    shell: "stat -c %Y large index > seen"\n')
+    assert "rule look does not see the dates and permissions of its large inputs" in flow.run()
+    assert flow.read("seen").split() == [str(LARGE_INPUT_DATE_S), "1500000001"]
 
 
 def test_outputs_and_logs_may_be_outside_the_working_directory(flow: Workflow) -> None:
@@ -311,6 +358,7 @@ def test_a_large_file_stays_at_the_providers_while_it_is_unchanged(net: Network,
             shell: "wc -c < large > {output}"
         """,
     )
-    flow.run()
+    earlier = net.client().list_data()
+    assert "rule size does not see the dates" in flow.run()
     assert (flow.read("size"), flow.read("changed")) == ("70000000\n", "5\n")
-    assert net.client().list_data() == ()  # an upload would have left an automatic data set
+    assert net.client().list_data() == earlier  # an upload would have left an automatic data set

@@ -46,6 +46,12 @@ def fail_to_run(rules: str, *targets: str, **settings: object) -> str:
     return str(raised.value)
 
 
+def report_inputs(executor: Executor) -> None:
+    (job,) = executor.dag.needrun_jobs()
+    step = build_step(job, executor._settings, {"conf/other.log"})
+    raise WorkflowError(f"{sorted(step.inputs)} [{' '.join(step.notes.values())}]")
+
+
 def test_all_rules_that_cannot_run_are_refused_at_once() -> None:
     rules = """
         rule code:
@@ -81,7 +87,7 @@ def test_all_rules_that_cannot_run_are_refused_at_once() -> None:
             output: "i"
             shell: "true"
         rule many:
-            output: expand("j{number}", number=range(65))
+            output: expand("j{number}", number=range(64))
             shell: "true"
     """
     causes = {
@@ -92,7 +98,7 @@ def test_all_rules_that_cannot_run_are_refused_at_once() -> None:
         "apptainer": "has the image library://tools",
         "reader": "reads f.log, a log on which nobody votes",
         "piped": "uses a pipe",
-        "many": "has more than 64 outputs",
+        "many": "has more than 63 outputs",
     }
     message = fail_to_run(rules, *causes)
     for rule, cause in causes.items():
@@ -117,22 +123,35 @@ def test_an_existing_directory_is_never_replaced_by_a_file_output() -> None:
         ("cat conf/credentials.json", ["conf"], "names conf/credentials.json, which is hidden or may hold a secret"),
         ("[ -f .env ] && . .env", [], "names .env, which is hidden"),
         ("cat conf/*.txt", [], "has the pattern conf/*.txt, which matches files that are not sent"),
+        ("cat conf/plai?.txt", [], "has the pattern conf/plai?.txt"),
+        ("cat conf/[^a]lain.txt", [], "has the pattern conf/[!a]lain.txt"),
+        ("cat 'conf'/*", [], "has the pattern conf/*,"),
+        ("grep -c '[A-Z]*' conf/plain.txt", [], "['conf/plain.txt'] []"),
+        ("cd conf; cat *.txt", [], "names the directory 'conf', but does not see all files"),
+        (
+            "true",
+            ["conf"],
+            "leaves out 'conf/credentials.json', 'conf/env', 'conf/other.log', 'conf/unchecked-job-01234567'",
+        ),
         ("cat conf/other.log", [], "reads conf/other.log, a log on which nobody votes"),
     ],
 )
 def test_a_file_that_a_command_names_is_sent_or_the_rule_is_refused(
     command: str, files: list[str], expected: list[str] | str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    Path("conf").mkdir()
-    for name in ("conf/plain.txt", "conf/credentials.json", "conf/other.log", ".env"):
-        Path(name).touch()
-
-    def report_inputs(executor: Executor) -> None:
-        (job,) = executor.dag.needrun_jobs()
-        raise WorkflowError(repr(sorted(build_step(job, executor._settings, {"conf/other.log"}).inputs)))
-
+    for name in ("plain.txt", "credentials.json", "other.log", "unchecked-job-01234567/a", "env/pyvenv.cfg", "../.env"):
+        Path("conf", name).parent.mkdir(exist_ok=True)
+        Path("conf", name).touch()
     monkeypatch.setattr(Executor, "_check_rules", report_inputs)
     assert str(expected) in fail_to_run(f'rule a:\n    output: "a"\n    shell: "{command}"\n', files=files)
+
+
+def test_a_pattern_in_the_parameters_of_a_script_is_checked(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("one.csv", "join.sh"):
+        Path(name).touch()
+    monkeypatch.setattr(Executor, "_check_rules", report_inputs)
+    rules = 'rule a:\n    output: "a"\n    params: tables="*.csv"\n    script: "join.sh"\n'
+    assert "has the pattern *.csv" in fail_to_run(rules)
 
 
 @pytest.mark.parametrize(

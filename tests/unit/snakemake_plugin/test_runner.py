@@ -11,9 +11,9 @@ import pytest
 pytest.importorskip("snakemake", reason="the plugin needs the extra [snakemake]")
 
 from quorate import errors
-from quorate.client.results import result_diff
-from quorate.model.runs.trap import RunStatus
-from snakemake_executor_plugin_quorate import ExecutorSettings, executor, runner
+from quorate.client.drafting import registry_images
+from snakemake_executor_plugin_quorate import ExecutorSettings, executor, results, runner
+from snakemake_executor_plugin_quorate.metadata import read_metadata
 from snakemake_executor_plugin_quorate.steps import Step
 
 pytestmark = pytest.mark.slow
@@ -91,14 +91,45 @@ def test_concurrent_steps_share_one_budget() -> None:
     assert scripted.paid_micro == 3 * PRICE_MICRO
 
 
-@pytest.mark.parametrize(
-    ("statuses", "advice"),
-    [
-        ((RunStatus.SUCCESS, RunStatus.MEMORY_LIMIT), "--set-resources"),
-        ((RunStatus.SUCCESS, RunStatus.NONZERO_EXIT), "--quorate-unchecked"),
-    ],
-)
-def test_the_advice_for_a_split_vote_fits_its_cause(statuses: tuple[RunStatus, ...], advice: str) -> None:
-    runs = [SimpleNamespace(status=status, exit_code=0) for status in statuses]
-    said = next(result_diff._differences(*runs)).said
-    assert advice in executor._translate(errors.JobRejected(f"the providers disagree: {said}"))
+@pytest.mark.parametrize("is_split", [True, False])
+def test_only_a_split_vote_gets_the_advice_for_one(is_split: bool) -> None:
+    def wait(job: str) -> None:
+        raise errors.JobRejected("in any words; fix: pass --vote-on")
+
+    with pytest.raises(errors.JobRejected) as raised:
+        results.fetch_result(SimpleNamespace(wait=wait), SimpleNamespace(job="1", has_split_vote=is_split))
+    shown = [option in str(raised.value) for option in ("--quorate-unchecked", "--set-resources", "--vote-on")]
+    assert shown == [is_split, is_split, not is_split]
+
+
+def test_the_advice_for_a_private_image_names_the_option_of_the_plugin() -> None:
+    with pytest.raises(errors.PolicyRefused) as raised:
+        registry_images._require_consent("tools", SimpleNamespace(public=False, ask=None))
+    assert executor._translate(raised.value).endswith("pass --quorate-share-private-image")
+    other = errors.PolicyRefused("there is no such image", fix="rename share_private_image.tar")
+    assert executor._translate(other) == str(other)
+
+
+@pytest.mark.parametrize(("program", "is_continued"), [("02", True), ("03", False)])
+def test_a_job_is_continued_with_any_variant_of_its_image(program: str, is_continued: bool) -> None:
+    scripted = ScriptedRunner()
+    notes: list[str] = []
+    scripted._say = notes.append
+    variants = [SimpleNamespace(program=SimpleNamespace(digest=digest)) for digest in (b"\1", b"\2")]
+    scripted._build_draft = lambda step: SimpleNamespace(program=variants[0].program, variants=variants)
+    view = SimpleNamespace(job="earlier", program=program, has_result=True, ended=True, price_max_micro=1)
+    scripted.status = lambda job: view
+    step = make_step()
+    scripted.jobs.put(step.name, {"digest": step.compute_digest(), "key": "key", "job": view.job})
+    scripted.run(step)
+    assert (scripted.keys == []) == is_continued
+    assert ["is replaced" in note for note in notes] == [not is_continued]
+
+
+def test_a_new_date_of_a_directory_does_not_make_a_resumed_step_pay_again() -> None:
+    Path("data").mkdir()
+    step = make_step()
+    step.metadata = [read_metadata("data", "data", "data")]
+    digest = step.compute_digest()
+    step.metadata = [step.metadata[0]._replace(modified_s=1)]
+    assert step.compute_digest() == digest
