@@ -10,8 +10,10 @@ import pytest
 
 pytest.importorskip("snakemake", reason="the plugin needs the extra [snakemake]")
 
+import quorate
 from quorate import errors
 from quorate.client.drafting import registry_images
+from quorate.execute.containers.packing import layer_of_programs, oci_archive
 from snakemake_executor_plugin_quorate import ExecutorSettings, executor, results, runner
 from snakemake_executor_plugin_quorate.metadata import read_metadata
 from snakemake_executor_plugin_quorate.steps import Step
@@ -108,6 +110,19 @@ def test_the_advice_for_a_private_image_names_the_option_of_the_plugin() -> None
     assert executor._translate(raised.value).endswith("pass --quorate-share-private-image")
     other = errors.PolicyRefused("there is no such image", fix="rename share_private_image.tar")
     assert executor._translate(other) == str(other)
+
+
+def test_the_note_on_a_skipped_entry_point_is_not_printed(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("XDG_CACHE_HOME", str(Path.cwd()))
+    Path("tools.tar").write_bytes(oci_archive([layer_of_programs("bash", "cat")], {"config": {"Entrypoint": ["cat"]}}))
+    notes: list[str] = []
+    quorate.Job.container("tools.tar", ["bash", "-s"], note=notes.append)
+    (skipped,) = [note for note in notes if "entry point is skipped" in note]
+    printed: list[str] = []
+    plugin = SimpleNamespace(_said=set(), logger=SimpleNamespace(warning=printed.append))
+    for note in (skipped, "other", "other"):
+        executor.Executor._say(plugin, note)
+    assert printed == ["quorate: other"]
 
 
 @pytest.mark.parametrize(("program", "is_continued"), [("02", True), ("03", False)])
