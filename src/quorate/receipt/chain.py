@@ -136,10 +136,12 @@ def check_chain(
     header = file.readline(HEAD_BYTES)
     if header.rstrip() != _HEADER:
         refuse_newer_file(header)
-        reason = "the file is not the receipt of a chain, or its lines were reformatted"
+        reason = "the file is not the receipt of a chain, or its lines or its encoding (plain UTF-8) were changed"
+        reason += "; get an unchanged copy, as quorate receipt writes it"
         return ChainCheck(outcome="invalid", line=f"INVALID: {reason}")
     chain = _Chain(network)
-    for number, line in enumerate(iter(partial(file.readline, JSON_BYTES_MAX + 1), b""), start=1):
+    lines = iter(partial(file.readline, JSON_BYTES_MAX + 1), b"")
+    for number, line in enumerate((line for line in lines if line not in (b"\n", b"\r\n")), start=1):
         try:
             receipt = _decode_line(line)
             chain.add(receipt)

@@ -29,7 +29,9 @@ from quorate.client.chains import chain_runs, local_chains, rules
 from quorate.client.chains.store import list_chains
 from quorate.client.client import Client
 from quorate.client.drafting import segment_drafts
+from quorate.client.results.large_files import NodeSource
 from quorate.model.units import MIB
+from quorate.node.deployment.configs import Switches
 
 pytestmark = pytest.mark.slow
 
@@ -49,7 +51,10 @@ AWAY = "--proof trust"
 
 @pytest.fixture(scope="module")
 def network() -> Iterator[Network]:
-    with native_visible("python-small"), running(2, windows=QUICK_REFUNDS) as started:
+    with (
+        native_visible("python-small"),
+        running(2, windows=QUICK_REFUNDS, switches=Switches(runs_jobs=True)) as started,
+    ):
         yield started
 
 
@@ -261,11 +266,11 @@ def test_the_wait_for_a_state_begins_with_the_first_attempt_to_get_it(monkeypatc
 
     hold = partial(chain_runs._hold_state, SimpleNamespace(add_result_data=stall), SimpleNamespace(job="a", ended_ms=0))
     with pytest.raises(errors.WorldError):
-        hold("state")
+        hold("state", None)
     later_s = time.monotonic() + chain_runs.STATE_WAIT_MS / 1000
     monkeypatch.setattr(chain_runs, "time", SimpleNamespace(monotonic=lambda: later_s))
     with pytest.raises(chain_runs._LostStateError):
-        hold("state")
+        hold("state", None)
 
 
 def test_a_local_chain_stores_a_large_state_and_notes_other_packages(typed, monkeypatch, tmp_path):
@@ -301,6 +306,60 @@ def test_a_state_is_waited_for_then_drawn_again_and_at_last_released(typed, monk
         assert not [data for data in compute.list_data() if find_latest_batch().id in data.name]
         with pytest.raises(errors.ResultGone):
             add_result_data(compute, asked[3], "first")
+
+
+def test_a_last_segment_whose_chunks_have_other_content_is_repeated(typed, monkeypatch):
+    read_parts = NodeSource._read_parts
+    spoiled = []
+
+    def spoil_once(source, file, start):
+        for part in read_parts(source, file, start):
+            yield part if spoiled else b"?" * len(part)
+            spoiled.append(file)
+
+    write({"job.py": LARGE_AT_THE_END})
+    monkeypatch.setattr(NodeSource, "_read_parts", spoil_once)
+    monkeypatch.setattr(chain_runs, "STATE_WAIT_MS", 0)
+    typed(f"run {AWAY} {NATIVE} --out ../out job.py")
+    assert (count_jobs(), Path("../out/big").read_bytes() == b"x" * 10 * MIB) == (3, True)
+
+
+def test_a_chain_runs_on_the_users_own_node(typed):
+    write({"job.py": LARGE})
+    done = typed(f"run --proof own {NATIVE} --out ../out job.py")
+    assert (done.out.split(), "unchecked" in done.err) == ([str(5 * MIB), str(10 * MIB)], True)
+    assert find_latest_batch().read_progress().paid_micro == 0
+
+
+def test_submit_and_run_share_the_chains_of_a_batch(typed):
+    write({"in/a": ""})
+    name = typed(f"submit {AWAY} {SMALL} --each 'in/*' job.py").out.strip()
+    assert json.loads(typed(f"run --json {AWAY} {SMALL} --away --each 'in/*' job.py").out)["batch"] == name
+    assert count_jobs() == 2
+
+
+def test_a_saved_checkpoint_beside_the_script_is_explained(typed):
+    line = f"run {AWAY} {SMALL} job.py"
+    typed(line)
+    for command in (line, line.replace("run ", "submit ")):
+        assert f"results of chain {find_latest_batch().id}" in typed(command, errors.UnsentFiles).err
+    Path("step").unlink()
+    assert (typed(line).out, count_jobs()) == ("1\n2\n", 2)
+
+
+@pytest.mark.parametrize("mode", [f"{AWAY} {SMALL}", f"--here {NATIVE}", f"--here {SMALL} --each 'in/*'"])
+def test_a_script_that_reads_the_dates_of_files_gets_a_warning(typed, mode):
+    write({"plain.py": "print(1)", "dated.py": "import os; print(max('.', key=os.path.getmtime))", "in/a": ""})
+    assert "dates" not in typed(f"run {mode} --out ../out plain.py").err
+    assert "dated.py seems to read the dates" in typed(f"run {mode} --out ../out dated.py").err
+
+
+def test_a_shell_script_that_sorts_files_by_date_gets_a_warning(typed):
+    write({"plain.sh": "ls --quoting-style=literal -l > /dev/null"})
+    line = "run --here --checkpoint-exit-code 85 --out ../out"
+    assert "dates" not in typed(f"{line} plain.sh").err
+    write({"dated.sh": "ls -1 -t | head -1"})
+    assert "dated.sh seems to read the dates" in typed(f"{line} dated.sh").err
 
 
 def test_a_state_that_never_arrives_ends_the_chain_after_its_redraws(typed, monkeypatch):

@@ -180,7 +180,7 @@ def test_a_local_chain_continues_after_an_interruption_unless_its_program_was_ed
 
 def test_a_quote_says_that_the_odds_add_up(typed):
     line = f"{CHAIN} --colluders 75% --file last.txt count.py last.txt"
-    assert "after 100 segments, the result is wrong in" in " ".join(typed(f"quote {line}").out.split())
+    assert "after 100 segments, the result is always wrong" in " ".join(typed(f"quote {line}").out.split())
     assert json.loads(typed(f"quote --json {line}").out)["chain"]["segments"] == 100
 
 
@@ -189,6 +189,7 @@ def test_a_quote_says_that_the_odds_add_up(typed):
     [
         "run --checkpoint-exit-code 85 --bundle study.zip count.py",
         "run --checkpoint-exit-code 85 --each '*.txt' count.py",
+        "submit --checkpoint-exit-code 85 --proof spot --one-in 4 --runtime python-small count.py",
         "submit --checkpoint-exit-code 85 --key once count.py",
         "submit --checkpoint-exit-code 85 --array last.txt count.py",
     ],

@@ -132,10 +132,12 @@ def test_a_simulated_part_of_one_segment_counts_for_all() -> None:
 def test_damaged_and_newer_files(town: Town, file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     data = file.read_bytes()
     repeated_key = data.replace(b'"simulated":[]', b'"simulated":["x"],"simulated":[]', 1)
-    for damaged, place in ((data[:-100], 3), (data + b"\n", 4), (data + data, 4), (repeated_key, 1), (data[1:], 0)):
+    for damaged, place in ((data[:-100], 3), (data + b"x\n", 4), (data + data, 4), (repeated_key, 1), (data[1:], 0)):
         report = check_chain(io.BytesIO(damaged), town.network)
         assert (report.outcome, report.invalid_segment) == ("invalid", place)
     assert check_chain(io.BytesIO(data.replace(b"\n", b"\r\n")), town.network)
+    assert check_chain(io.BytesIO(data + b"\n"), town.network)
+    assert "encoding" in check_chain(io.BytesIO(data.decode().encode("utf-8-sig")), town.network).line
     for name in (b"quorate chain receipt ", b"quorate receipt "):
         with pytest.raises(OtherVersion):
             check_chain(io.BytesIO(data.replace(name + b"1", name + b"2")), town.network)

@@ -54,6 +54,7 @@ from quorate.crypto.digests import digest
 from quorate.market.amount_formatting import in_credits
 from quorate.model.runs.step_array import ELEMENTS_FOLDER
 from quorate.model.units import MicroCredits
+from quorate.verify.methods import OWN
 
 LOW_BALANCE = "your balance is below the highest price of one run, so one job runs at a time, with less fuel"
 
@@ -79,6 +80,8 @@ class Submitted(NamedTuple):
 def submit_batch(words: Sequence[str], options: JobOptions, wanted: BatchOptions, output: OutputOptions) -> Submitted:
     """Start the batch, or continue the one that the same command has started before."""
     assert wanted.each is not None
+    if options.checkpoint_exit_code is not None and options.proof != OWN.method:
+        options = dataclasses.replace(options, away=True)  # `run` needs it for a script, and must find the same chains
     out = destination(wanted.out).folder
     results = (out or Path()) / ELEMENTS_FOLDER
     with run_summary.holding_notes():

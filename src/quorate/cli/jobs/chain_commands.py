@@ -7,7 +7,7 @@ import os
 import shutil
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 
@@ -61,6 +61,28 @@ def run_chains(words: Sequence[str], options: JobOptions, results: RunResultOpti
     return batch_commands.show_result(batch, is_json=output.json)
 
 
+def _list_alike_chains(words: Sequence[str]) -> Iterator[Batch]:
+    """Yield the single chains that began with these words in the current directory, the latest first."""
+    for batch in list_batches():
+        order = batch.read_order()
+        if order.is_single_chain and (order.directory, order.words) == (os.getcwd(), tuple(words)):
+            yield batch
+
+
+@contextlib.contextmanager
+def explaining_saved_state(words: Sequence[str]) -> Iterator[None]:
+    """Complete the error of a draft whose script reads files that an earlier chain may have saved beside it."""
+    try:
+        yield
+    except errors.UnsentFiles as error:
+        for batch in _list_alike_chains(words):
+            if (chain := batch.read_progress().chain) and chain.done:
+                error.message += f". If they are results of chain {batch.id}, move them away to get that chain again"
+                error.message += "; sending them begins a new, paid one"
+                break
+        raise
+
+
 def _wait(submitted: Submitted, output: OutputOptions) -> Batch:
     if not output.json:
         render.note_field(submitted.label, submitted.line)
@@ -91,6 +113,7 @@ class ChainCommand:
     def _start(self) -> Submitted:
         """Start the chain, or continue the one that the same command has started before."""
         run = BatchRun(0, self.draft.name, self._identify())
+        rules.warn_of_dates(self.draft)
         name = digest("draft", run.digest.encode(), os.getcwdb()).hex()
         earlier = None if self.is_forced else find_batch(name[:ID_CHARACTERS])
         packages = rules.digest_packages(self.draft)
@@ -128,10 +151,8 @@ class ChainCommand:
 
     def _note_other_chain(self, batch: Batch) -> None:
         """Say so if the user may expect this command to continue a chain, but it begins a new one."""
-        for other in list_batches():
-            order = other.read_order()
-            is_alike = order.is_single_chain and (order.directory, order.words) == (os.getcwd(), tuple(self.words))
-            if is_alike and other.id != batch.id:
+        for other in _list_alike_chains(self.words):
+            if other.id != batch.id:
                 progress = other.read_progress()
                 if progress.chain and (progress.chain.done or not progress.is_over) and not progress.done:
                     cause = f"the program, its files or its options differ from those of chain {other.id}"
@@ -187,6 +208,7 @@ class ChainCommand:
         with open_local_chain(self._identify(), is_forced=self.is_forced) as chain:
             ready = pack_for_this_machine(self.draft)
             announce(ready, self.output)
+            rules.warn_of_dates(self.draft)
             foreground.on_interruption("interrupted; the same command continues after the last finished segment")
             packages = rules.digest_packages(ready)
             if done := chain.count_segments():

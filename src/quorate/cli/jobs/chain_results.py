@@ -3,6 +3,7 @@ that are large or unchecked."""
 
 from __future__ import annotations
 
+import shlex
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -205,7 +206,7 @@ def write_receipts(batch: Batch, out: Path | None, output: OutputOptions) -> int
     )
     if not all(one["finished"] for one in written):
         render.note("a chain is not finished: its receipt covers only the segments so far")
-    render.note(f"next: quorate verify {written[0]['receipt']}")
+    render.note(f"next: quorate verify {shlex.quote(written[0]['receipt'])}")
     return 0
 
 

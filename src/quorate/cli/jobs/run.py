@@ -219,7 +219,8 @@ def _run_chain(
         return command.run_at_providers(reviewed, allowance)
 
     with holding_notes():
-        first = draft_in_mode(mode, options, words, output)
+        with chain_commands.explaining_saved_state(words):
+            first = draft_in_mode(mode, options, words, output)
         announce_repeat = partial(render.note_field, "again")
         return run_until_complete(first, attempt, partial(draft_request, options), announce_repeat, allowance)
 
@@ -294,12 +295,13 @@ def submit(
     if runner:
         return runner.submit(options, words, key, output)
     with holding_notes():
-        draft = draft_in_mode(mode, options, words, output)
         if is_chain:
-            from quorate.cli.jobs.chain_commands import ChainCommand
+            from quorate.cli.jobs.chain_commands import ChainCommand, explaining_saved_state
 
+            with explaining_saved_state(words):
+                draft = draft_in_mode(mode, options, words, output)
             return ChainCommand(draft, words, options, batch_options.force, output).submit()
-        return submit_draft(draft, options, key, output)
+        return submit_draft(draft_in_mode(mode, options, words, output), options, key, output)
 
 
 def submit_draft(draft: Draft, options: JobOptions, key: str, output: OutputOptions) -> int:

@@ -71,7 +71,8 @@ class ChainOdds(NamedTuple):
     def describe(self) -> str:
         line = "the price and the odds are for one segment, and both add up"
         if self.wrong_ppb:
-            return f"{line}: after {self.segments} segments, the result is wrong in {odds(self.wrong_ppb)}"
+            wrong = "always wrong" if self.wrong_ppb >= 10**9 else f"wrong in {odds(self.wrong_ppb)}"
+            return f"{line}: after {self.segments} segments, the result is {wrong}"
         return f"{line}; one wrong segment would make all later ones wrong"
 
 

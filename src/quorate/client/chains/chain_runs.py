@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import os
 import time
 from collections import deque
 from collections.abc import Callable, Collection, Sequence
@@ -30,6 +31,8 @@ from quorate.client.each.file_runs import OpenedRuns, RunResults, StartedFiles
 from quorate.client.formatting.units import short
 from quorate.client.functions.part_window import Part
 from quorate.client.keys.keyring import keyring_of
+from quorate.client.results.array_elements import Element
+from quorate.client.results.large_files import LargeContent, list_contents
 from quorate.client.results.result import Result
 from quorate.client.user_text.user_warnings import describe_refutation
 from quorate.crypto.segment_links import tag_input
@@ -38,6 +41,7 @@ from quorate.model.demands import Proof
 from quorate.model.job_parts.dataset import DataSet
 from quorate.model.responses.views import JobView
 from quorate.model.runs.output import Output
+from quorate.model.runs.trap import RunStatus
 from quorate.model.runs.workspace import RunInput
 from quorate.model.serialization.codec import decode
 from quorate.model.units import HOUR_MS
@@ -48,6 +52,7 @@ SEGMENT_ERRORS = (
     *(errors.UnsentFiles, errors.BadScript, errors.TooLarge, errors.ContradictoryOptions),
 )
 """After these errors a segment's result is of no use. After any other, a later process collects the same job again."""
+STATUSES_WITHOUT_FILES = (RunStatus.OUTPUT_LIMIT, RunStatus.FILE_LIMIT)
 INPUTS = "input"
 STATE_WAIT_MS = HOUR_MS
 """How long the feeder tries to get the large files of a segment from its providers."""
@@ -134,10 +139,20 @@ def _note_first_failure_s(job: str) -> float:
     return time.monotonic()
 
 
-def _hold_state(compute: Quorate, view: JobView, name: str) -> DataSet:
+def _verify_large_files(element: Element) -> None:
+    """Read the large files of a result, and raise BadCommitment unless they have the voted digests."""
+    with open(os.devnull, "wb") as nowhere:
+        for content in list_contents(element.files).values():
+            if isinstance(content, LargeContent):
+                content.write_into(nowhere)
+
+
+def _hold_state(compute: Quorate, view: JobView, name: str, element: Element) -> DataSet:
     """Return the large files of a segment's result as the data set `name`. Raises _LostStateError."""
     try:
-        return compute.add_result_data(view.job, name)
+        data = compute.add_result_data(view.job, name)
+        if element.ok:  # no `next` tag covers the chunks of the last segment, so a minority could have spoiled them
+            _verify_large_files(element)
     except (errors.NotFinished, errors.BadCommitment, errors.ResultGone) as error:
         # An absent member may return with the files, or with the true list of chunks. The feeder waits out this error.
         began_s = _note_first_failure_s(view.job)
@@ -145,6 +160,7 @@ def _hold_state(compute: Quorate, view: JobView, name: str) -> DataSet:
             fix = "wait; after an hour, the segment goes to other providers"
             raise errors.WorldError(error.message, field="result", fix=fix) from None
         raise _LostStateError(error.message) from None
+    return data
 
 
 class ChainDrafts:
@@ -291,7 +307,7 @@ class ChainRuns(BatchRuns):
         view = compute.status(result.job)
         has_large = bool(result.large_files())
         # The last segment too counts only once the node has its files, because the state before it is then removed.
-        data = _hold_state(compute, view, f"{chain.data_prefix}{number}") if has_large else None
+        data = _hold_state(compute, view, f"{chain.data_prefix}{number}", element) if has_large else None
         if element.ok:
             draft = dataclasses.replace(draft, input=b"", module=b"")
         else:
@@ -316,7 +332,8 @@ class ChainRuns(BatchRuns):
         drafts it again with the user's current packages."""
         assert ending.error is not None
         rules.name_segment(ending.error, chain.count_segments() + 1)
-        if not isinstance(ending.error, errors.UnsentFiles):
+        has_files = ending.element is None or ending.element.status not in STATUSES_WITHOUT_FILES
+        if has_files and not isinstance(ending.error, errors.UnsentFiles):
             ending.error.extend_fix(f"quorate result {short(ending.job)} saves the files of that segment")
         if not chain.count_segments():
             remove_chain(compute, chain)

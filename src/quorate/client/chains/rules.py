@@ -6,6 +6,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import os
+import re
 import secrets
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
@@ -23,15 +24,17 @@ from quorate.client.records.draft_origin import Origin
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import hash_content, list_contents
+from quorate.client.user_text.user_warnings import print_warning
 from quorate.crypto.digests import KEY_BYTES, digest
 from quorate.execute.containers.task import split_off_image
 from quorate.files.file_formatting import some
 from quorate.model.runs.output import Output
 from quorate.model.runs.segments import can_be_state, list_folders_above
 from quorate.model.runs.trap import RunStatus
-from quorate.model.runs.workspace import PACKAGES, RunInput
+from quorate.model.runs.workspace import NO_WORKSPACE, PACKAGES, RUN_INPUT, RunInput
 from quorate.model.serialization.codec import decode, encode
-from quorate.model.units import Digest
+from quorate.model.units import MIB, Digest
+from quorate.verify.methods import method_of
 
 FIELD = "checkpoint-exit-code"
 COUNT_STEPS = (
@@ -54,6 +57,11 @@ CHANGEABLE_OPTIONS = frozenset(
     }
 )
 """A command that differs only in these options continues the same chain."""
+_COMPARES_DATES = re.compile(
+    rb"\b(get[mc]time|st_[mc]time|file\.mtime|lastModified)|\$mtime\b"
+    rb"|\bls( +-\w+)* +-[a-zA-Z1]*t|\s-(newer|nt|ot)\s|%T@"
+)
+CODE_BYTES_MAX = MIB
 
 
 class JoinedRun(NamedTuple):
@@ -111,6 +119,22 @@ def digest_packages(draft: Draft) -> str:
     return digest("draft", *draft.modules, msgspec.msgpack.encode(files)).hex()
 
 
+def warn_of_dates(draft: Draft) -> None:
+    """Warn if the user's code seems to read the dates of files. A program that continues from its newest checkpoint
+    would take any of them, and still succeed. No runtime records such reads, so only the text can tell."""
+    given = decode(draft.input, RunInput) if draft.input_media == RUN_INPUT else RunInput(NO_WORKSPACE, (), ())
+    texts = {"the command": os.fsencode(" ".join(given.arguments))}
+    for file in given.workspace.files:
+        is_own = not file.path.startswith(PACKAGES) and len(file.content) <= CODE_BYTES_MAX
+        if is_own and b"\0" not in file.content:
+            texts[file.path] = file.content
+    if names := [name for name, text in texts.items() if _COMPARES_DATES.search(text)]:
+        print_warning(
+            f"{some(names)} seems to read the dates of files, which do not pass to the next segment; if it finds its "
+            "newest checkpoint that way, the result is wrong; choose the checkpoint by a number in its name"
+        )
+
+
 def skips_missing(draft: Draft) -> bool:
     return bool(draft.origin and draft.origin.skips_missing)
 
@@ -125,6 +149,10 @@ def require_same_skipping(stored: Draft, asked: Draft) -> None:
 
 def start_chain(draft: Draft, exit_code: int) -> Draft:
     """Return the draft as segment 1 of a chain with a new key. Raises a UserError if it cannot be one."""
+    if method_of(draft.proof).is_checked_by_owner:
+        message = f"--{FIELD} cannot be used with spot checks, because one wrong segment spoils all later ones"
+        fix = "omit --proof spot and --one-in, so that providers vote on each segment, or pass --proof trust"
+        raise errors.ContradictoryOptions(message, field=FIELD, fix=fix)
     return draft_first_segment(draft, exit_code, secrets.token_bytes(KEY_BYTES))
 
 

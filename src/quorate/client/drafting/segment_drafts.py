@@ -95,5 +95,5 @@ def require_voted_input(following: RunInput, vote: Vote) -> None:
         raise BadCommitment(
             "the input of the next segment is not the one that the providers of the previous segment voted for",
             field="link",
-            fix="run that segment again; if this happens again, report it to the operator of your node",
+            fix="run the same command again, which repeats the segment",
         )

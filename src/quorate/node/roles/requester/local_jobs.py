@@ -20,6 +20,7 @@ from quorate.jobs.member.lease import is_at_work
 from quorate.jobs.requester.state import JobEvent, JobState, OwnRunEnded
 from quorate.model.effects import Effect, Run
 from quorate.model.offer import DeviceClass, Offer
+from quorate.model.protocols import NEWEST, OLDEST, RULES
 from quorate.model.responses.views import LivePart, LiveView, MemberPulse, OwnMachine
 from quorate.model.runs.live_log import STREAMS, StreamName
 from quorate.model.units import HOUR_MS, Digest
@@ -120,7 +121,9 @@ class OwnWorkers:
         functions = self._resources.functions.offered if self._resources.functions else ()
         installed += tuple(function.capability for function in functions)
         capabilities = fit_capabilities(offer.capabilities + installed)
-        return msgspec.structs.replace(offer, capabilities=capabilities, functions=functions)
+        names_protocol = RULES.get(self._node.members.protocol, RULES[OLDEST]).offers_name_protocol
+        protocol = NEWEST if names_protocol else OLDEST
+        return msgspec.structs.replace(offer, capabilities=capabilities, functions=functions, protocol=protocol)
 
     # Runs
 
