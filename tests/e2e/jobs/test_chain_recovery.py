@@ -329,6 +329,7 @@ def test_a_chain_runs_on_the_users_own_node(typed):
     done = typed(f"run --proof own {NATIVE} --out ../out job.py")
     assert (done.out.split(), "unchecked" in done.err) == ([str(5 * MIB), str(10 * MIB)], True)
     assert find_latest_batch().read_progress().paid_micro == 0
+    assert "run on your own node" in done.err
 
 
 def test_submit_and_run_share_the_chains_of_a_batch(typed):

@@ -12,7 +12,7 @@ from tests.support.job_town import Town
 from tests.support.terminal import Cli, cli_for
 from tests.support.values import quorum
 
-from quorate.cli.verify import refutation as verify_refutation
+from quorate.cli.jobs import refutation as verify_refutation
 from quorate.model.outcome import Receipt
 from quorate.model.serialization.codec import encode
 from quorate.receipt.verify import JSON_BYTES_MAX, to_json

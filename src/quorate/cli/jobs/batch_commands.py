@@ -134,7 +134,7 @@ def warn_of_refuted_segment(batch: Batch) -> dict[str, str]:
     """Warn if the user's node reports that a jury has refuted a segment of a single chain. Return that for --json."""
     if not batch.read_order().is_single_chain:
         return {}
-    from quorate.cli.verify.refutation import find_first_refutation  # slow imports, which other batches do not need
+    from quorate.cli.jobs.refutation import find_first_refutation  # slow imports, which other batches do not need
     from quorate.client.chains.store import Chain
 
     refutation = find_first_refutation(Chain(batch, batch.list_runs()[0].digest).list_jobs())

@@ -57,6 +57,7 @@ from quorate.model.units import MicroCredits
 from quorate.verify.methods import OWN
 
 LOW_BALANCE = "your balance is below the highest price of one run, so one job runs at a time, with less fuel"
+STAYS_HERE = "the segments run on your own node, where nobody checks them; --away begins a chain at providers"
 
 
 class Submitted(NamedTuple):
@@ -193,6 +194,8 @@ def announce(fitted: Fitted) -> None:
         most = in_credits(compute_most_micro(fitted.quote), rough=True)
         job = "segment" if usual.segment else "run"
         render.note_field("price", f"a {job} pays for the work that it does, and at most {most} at its limits")
+    if usual.segment and usual.is_here:
+        render.note_field("here", STAYS_HERE)
     if fitted.draft.hold == "shrunk":
         render.note_field("note", LOW_BALANCE)
     if fitted.quote.risk and (line := describe_odds(fitted.quote.risk)):

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 from quorate.bundle.archives import FoundBundle
 from quorate.bundle.report import list_advice, list_fields
 from quorate.bundle.verify import BundleCheck, ReaderTrust, verify_found
+from quorate.cli.jobs.refutation import find_refutation, say_refutation
 from quorate.cli.terminal import render
 from quorate.cli.verify.history import say_history, with_history
-from quorate.cli.verify.refutation import find_refutation, say_refutation
 from quorate.cli.verify_request import VerifyRequest, refuse_options
 from quorate.model.outcome import Receipt
 from quorate.receipt.history import list_receipt_history_claims

@@ -5,9 +5,9 @@ from __future__ import annotations
 import io
 import sys
 
+from quorate.cli.jobs.refutation import find_first_refutation, say_refutation
 from quorate.cli.terminal import render
 from quorate.cli.verify.history import say_history, with_history
-from quorate.cli.verify.refutation import find_first_refutation, say_refutation
 from quorate.cli.verify_request import VerifyRequest, refuse_options
 from quorate.model.history.history_pin import HistoryClaim
 from quorate.model.outcome import Receipt

@@ -19,6 +19,7 @@ from cyclopts import App, Parameter
 from quorate import errors
 from quorate.api import error_codes
 from quorate.cli import products
+from quorate.cli.jobs.refutation import find_refutation, say_refutation
 from quorate.cli.options.bundle_options import BundleDemands
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import epilogue
@@ -26,7 +27,6 @@ from quorate.cli.options.usage_errors import WrongUsage
 from quorate.cli.proofs.verify import NO_DEMANDS, ProofDemands, check_proof, print_proof_check
 from quorate.cli.terminal import render
 from quorate.cli.verify.history import say_history, with_history
-from quorate.cli.verify.refutation import find_refutation, say_refutation
 from quorate.cli.verify_enclave import NO_EVIDENCE, EvidenceOptions, is_report, print_check
 from quorate.cli.verify_request import VerifyRequest, is_proof_file, refuse_options
 from quorate.files.proof_files import is_proof, read_some

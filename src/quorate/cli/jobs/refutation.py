@@ -1,4 +1,4 @@
-"""Checks with the local node whether a jury has since refuted the job of a valid receipt.
+"""Checks with the local node whether a jury has since refuted the job of a valid receipt, or a chain's segment.
 
 The receipt stays valid, because it records only what happened at the time. A node has records only of its own jobs.
 """
