@@ -3938,12 +3938,14 @@ type SeatSignature struct {
 }
 
 // A job's place in a chain, counted from 1. A run that ends with `exit_code` asks for another segment. `key` is the
-// key of the chain's tags. `carried` has the paths of the inputs that earlier segments have written.
+// key of the chain's tags. `carried` has the paths of the inputs that earlier segments have written, in the order of
+// their last change. `digests` has the SHA-256 of each, by which the next change is recognized.
 type Segment struct {
 	Number   int64    `json:"number"`
 	ExitCode int64    `json:"exit_code"`
 	Key      Digest   `json:"key"`
 	Carried  []string `json:"carried"`
+	Digests  []Digest `json:"digests"`
 }
 
 // What links a segment to its neighbours in a chain. `start` is the tag of its input, and `next` the tag of the input

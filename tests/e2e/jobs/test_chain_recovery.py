@@ -349,18 +349,14 @@ def test_a_saved_checkpoint_beside_the_script_is_explained(typed):
 
 
 @pytest.mark.parametrize("mode", [f"{AWAY} {SMALL}", f"--here {NATIVE}", f"--here {SMALL} --each 'in/*'"])
-def test_a_script_that_reads_the_dates_of_files_gets_a_warning(typed, mode):
-    write({"plain.py": "print(1)", "dated.py": "import os; print(max('.', key=os.path.getmtime))", "in/a": ""})
-    assert "dates" not in typed(f"run {mode} --out ../out plain.py").err
-    assert "dated.py seems to read the dates" in typed(f"run {mode} --out ../out dated.py").err
-
-
-def test_a_shell_script_that_sorts_files_by_date_gets_a_warning(typed):
-    write({"plain.sh": "ls --quoting-style=literal -l > /dev/null"})
-    line = "run --here --checkpoint-exit-code 85 --out ../out"
-    assert "dates" not in typed(f"{line} plain.sh").err
-    write({"dated.sh": "ls -1 -t | head -1"})
-    assert "dated.sh seems to read the dates" in typed(f"{line} dated.sh").err
+def test_checkpoints_whose_order_is_not_known_get_one_note(typed, mode):
+    source = """import os, sys
+done = len([name for name in os.listdir() if name.endswith('.pt')])
+for step in (done + 1, done + 2): open(f'{step}.pt', 'w').close()
+sys.exit(85 if done < 4 else 0)"""
+    write({"saves.py": source, "in/a": ""})
+    notes = typed(f"run {mode} --skip-missing --out ../out saves.py").err
+    assert (notes.count("one segment wrote"), notes.count("without their ctime")) == (1, int(NATIVE in mode))
 
 
 def test_a_state_that_never_arrives_ends_the_chain_after_its_redraws(typed, monkeypatch):

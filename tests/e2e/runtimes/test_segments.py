@@ -202,6 +202,65 @@ if os.path.exists('../old'): os.rename('../old', '../new')"""
     assert {list_state(output) for output in outputs} == {(".outside/1/new",)}
 
 
+NEWEST_IN_PYTHON = """import glob
+def newest(pattern): return max(glob.glob(pattern), key=os.path.{getter})
+step = int(open(newest('saved/*')).read())
+for step in (step + 1, step + 2):
+    open(f'saved/{{step}}', 'w').write(str(step).ljust({size}))
+os.mkdir(f'run{{20 - step}}')
+open(f'run{{20 - step}}/model', 'w').close()
+open('slot_' + 'ab'[step % 4 // 2], 'w').write(str(step))
+print(newest('saved/*'), open(newest('slot_*')).read(), *sorted(glob.glob('run*'), key=os.path.{getter}))
+print(*(open(name).read() for name in sorted(glob.glob('slot_*'), key=os.path.{getter})))"""
+
+
+@pytest.mark.parametrize(
+    ("options", "getter", "size"),
+    [
+        ({"runtime": "python-small"}, "getctime", 1),
+        ({"runtime": "native"}, "getmtime", 3 * MIB),
+        ({"runtime": "native", "public": True}, "getmtime", 1),
+    ],
+)
+def test_a_script_finds_its_newest_checkpoint_by_date(options: dict[str, object], getter: str, size: int) -> None:
+    write({"saved/start": "6", "slot_a": "0", "slot_b": "0"})
+    source = NEWEST_IN_PYTHON.format(getter=getter, size=size)
+    # In the last segment, both slots are carried, and replace inputs that have dates of their own.
+    source = source.replace("open('slot_' +", "if step < 12: open('slot_' +")
+    draft = draft_script(source, files=["saved/start", "slot_a", "slot_b"], **options)
+    assert [output.stdout.decode() for output in run_segments(draft, 3)] == [
+        "saved/8 8 run12\n0 8\n",
+        "saved/10 10 run12 run10\n8 10\n",
+        "saved/12 10 run12 run10 run8\n8 10\n",
+    ]
+
+
+@pytest.mark.parametrize(("repeatable", "size"), [(True, 1), (True, 3 * MIB), (False, 3 * MIB)])
+def test_a_container_finds_its_newest_checkpoint_by_date(repeatable: bool, size: int) -> None:
+    require_containers()
+    Path("tool.tar").write_bytes(busybox_image())
+    write({"saved/start/step": "6\n"})
+    source = f"""set -e
+step=$(head -n 1 $(busybox ls -t saved/*/step | head -n 1))
+for step in $((step + 1)) $((step + 2)); do
+    mkdir saved/$step; (echo $step; head -c {size} /dev/zero) > saved/$step/step
+done
+echo $(busybox ls -t saved/*/step | busybox tail -n +3) $(busybox ls -t saved | busybox tail -n +3) > seen
+exit 85"""
+    request = RunRequest(
+        program="tool.tar",
+        arguments=["sh", "-c", source],
+        files=["saved/start/step"],
+        container=True,
+        repeatable=repeatable,
+        vote_on=["saved", "seen"] if repeatable else (),
+    )
+    *_, last = run_segments(draft_first_segment(builder_of(request).build(), 85, KEY), 3)
+    names = ["10", "9", "8", "7", "start"]
+    assert last.files[-1].content.decode().split() == [*(f"saved/{name}/step" for name in names), *names]
+    assert "saved/start/step" not in list_state(last)
+
+
 def test_only_voted_files_pass_to_the_next_segment() -> None:
     write({"other": "mine", "deleted": "mine", "out/old": "mine"})
     source = """seen = open('out/seen', 'a')

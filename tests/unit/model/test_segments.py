@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import dataclasses
+from hashlib import sha256
 from pathlib import Path
 from tempfile import NamedTemporaryFile
 
 import pytest
 from msgspec.structs import replace
 
+from quorate.client.chains.rules import list_date_notes
 from quorate.client.draft import Draft
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.drafting.segment_drafts import draft_first_segment, draft_next_segment
@@ -19,12 +21,14 @@ from quorate.errors import ContradictoryOptions, InvalidField, MalformedBytes, T
 from quorate.execute.engine import Execution
 from quorate.execute.kind import guest_of
 from quorate.execute.kinds.wasm import ANSWERS, EXITS
+from quorate.execute.segment_dates import choose_dates
 from quorate.execute.segment_state import complete_segment
 from quorate.model.job_parts.dataset import DataFile, DataSet
-from quorate.model.runs.large_files import read_large_files
+from quorate.model.runs.large_files import LARGE_RESULTS_FILE, LargeFile, LargeFiles, read_large_files
 from quorate.model.runs.segments import next_input
 from quorate.model.runs.trap import RunStatus
 from quorate.model.runs.workspace import NO_WORKSPACE, RunFile, RunInput, Segment
+from quorate.model.serialization.codec import encode
 from quorate.model.units import MIB
 from quorate.privacy.claims import build_link, build_output
 
@@ -36,7 +40,7 @@ ASKS_FOR_NEXT = b"""(module
 
 
 def given_with(*files: RunFile, data: tuple[DataSet, ...] = ()) -> RunInput:
-    return RunInput(replace(NO_WORKSPACE, files=files, data=data, segment=Segment(1, 85, KEY, ())), (), (b"",))
+    return RunInput(replace(NO_WORKSPACE, files=files, data=data, segment=Segment(1, 85, KEY, (), ())), (), (b"",))
 
 
 def ended(*files: RunFile, **more: object) -> Execution:
@@ -62,6 +66,41 @@ def test_replaced_files_are_hidden_in_their_data_set_and_an_unused_set_is_droppe
     assert uses_of(workspace.data) == uses_of(given.workspace.data[:1])
     with pytest.raises(InvalidField):
         replace(workspace, segment=None)
+
+
+def test_carried_files_are_in_the_order_of_their_last_change_and_then_of_their_numbers() -> None:
+    first = ended(*(RunFile(path, b"1") for path in ("a", "s10", "s9", "z")))
+    given = next_input(given_with(), build_output(first), None)
+    assert given.workspace.segment.carried == ("a", "s9", "s10", "z")
+    large = LargeFiles(files=(LargeFile("s9", 1, sha256(b"2").digest()), LargeFile("z", 1, sha256(b"1").digest())))
+    second = ended(RunFile(LARGE_RESULTS_FILE, encode(large)), RunFile("a", b"2"), RunFile("s10", b"1"))
+    segment = next_input(given, build_output(second), None).workspace.segment
+    assert segment.carried == ("s10", "z", "a", "s9")
+    with pytest.raises(InvalidField, match="one digest for each"):
+        replace(segment, digests=())
+
+
+def test_carried_files_are_dated_between_the_inputs_and_the_start() -> None:
+    usual_s = {"old": 5, "recent": 99, "future": 500, "d/b": 7}
+    dates_ns = choose_dates(("d/b", "a", "d/a"), {path: one * 10**9 for path, one in usual_s.items()}, 100 * 10**9)
+    expected_s = {"old": 5, "recent": 95, "future": 96, "d/b": 97, "a": 98, "d/a": 99, "d": 99}
+    assert dates_ns == {path: one * 10**9 for path, one in expected_s.items()}
+    assert choose_dates(("a",), {"b": 0}, 0) == {"a": 0, "b": 0}
+
+
+@pytest.mark.parametrize(
+    ("new", "is_noted"),
+    [
+        (("2.pt", "log.txt"), False),
+        (("best.pt", "last.pt"), True),
+        (("slot_a", "slot_b"), True),
+        (("step9/model", "step10/model"), True),
+    ],
+)
+def test_only_alike_files_of_one_segment_get_a_note_on_their_order(new: tuple[str, ...], is_noted: bool) -> None:
+    draft = draft_next_segment(draft_first_segment(draft_of(), 85, KEY), build_output(ended(RunFile("1.pt", b""))))
+    output = build_output(ended(*(RunFile(path, b"") for path in sorted(("1.pt", *new)))))
+    assert list(list_date_notes(draft, draft_next_segment(draft, output))) == ["order"] * is_noted
 
 
 def test_only_the_chosen_exit_code_links_to_a_next_input() -> None:

@@ -4385,13 +4385,15 @@ export interface SeatSignature {
 
 /**
  * A job's place in a chain, counted from 1. A run that ends with `exit_code` asks for another segment. `key` is the
- * key of the chain's tags. `carried` has the paths of the inputs that earlier segments have written.
+ * key of the chain's tags. `carried` has the paths of the inputs that earlier segments have written, in the order of
+ * their last change. `digests` has the SHA-256 of each, by which the next change is recognized.
  */
 export interface Segment {
   readonly number: number;
   readonly exit_code: number;
   readonly key: Uint8Array;
   readonly carried: ReadonlyArray<string>;
+  readonly digests: ReadonlyArray<Uint8Array>;
 }
 
 /**

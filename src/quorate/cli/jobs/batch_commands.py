@@ -105,7 +105,7 @@ def show_status(batch: Batch, *, watch: bool, is_json: bool) -> int:
     if watch:
         progress = watch_batch(batch, is_json=is_json)
         if not is_json:
-            note_unvoted_files(batch)
+            print_chain_notes(batch)
         warn_of_refuted_segment(batch)
         return _finish(batch, progress, is_json=is_json)
     progress = read_progress(batch)
@@ -126,7 +126,7 @@ def show_status(batch: Batch, *, watch: bool, is_json: bool) -> int:
         render.say(f"results: {render.printable(progress.directory)}")
     if progress.function:
         render.say(f"values: {_describe_reading(progress)}")
-    note_unvoted_files(batch)
+    print_chain_notes(batch)
     return 0
 
 
@@ -144,8 +144,8 @@ def warn_of_refuted_segment(batch: Batch) -> dict[str, str]:
     return refutation
 
 
-def note_unvoted_files(batch: Batch) -> None:
-    for line in batch.list_unvoted_notes() if batch.read_order().checkpoint_exit_code else ():
+def print_chain_notes(batch: Batch) -> None:
+    for line in batch.list_chain_notes() if batch.read_order().checkpoint_exit_code else ():
         render.note_field("note", line)
 
 

@@ -113,7 +113,6 @@ class ChainCommand:
     def _start(self) -> Submitted:
         """Start the chain, or continue the one that the same command has started before."""
         run = BatchRun(0, self.draft.name, self._identify())
-        rules.warn_of_dates(self.draft)
         name = digest("draft", run.digest.encode(), os.getcwdb()).hex()
         earlier = None if self.is_forced else find_batch(name[:ID_CHARACTERS])
         packages = rules.digest_packages(self.draft)
@@ -179,7 +178,7 @@ class ChainCommand:
         if self.output.json:
             render.say_json(chain_results.describe_failure(progress, error))
         else:
-            batch_commands.note_unvoted_files(batch)
+            batch_commands.print_chain_notes(batch)
         return ended(error, failed, where, self.output)
 
     def _show_failed_segment(self, batch: Batch, where: Destination) -> tuple[Element, ...]:
@@ -208,7 +207,6 @@ class ChainCommand:
         with open_local_chain(self._identify(), is_forced=self.is_forced) as chain:
             ready = pack_for_this_machine(self.draft)
             announce(ready, self.output)
-            rules.warn_of_dates(self.draft)
             foreground.on_interruption("interrupted; the same command continues after the last finished segment")
             packages = rules.digest_packages(ready)
             if done := chain.count_segments():

@@ -55,7 +55,7 @@ class Delivery(NamedTuple):
         if origin:  # a script's record would repeat the note on removed inputs
             origin = msgspec.structs.replace(origin, sent=tuple(set(origin.sent).difference(self.run.removed)))
         record = RunRecord(origin, [element])
-        notes = [*self.chain.batch.list_unvoted_notes(), *self.run.list_notes(), *record.notes()]
+        notes = [*self.chain.batch.list_chain_notes(), *self.run.list_notes(), *record.notes()]
         saved = []
         if where.saves_files:
             save = partial(where.save_files, record, (element,))
@@ -142,7 +142,7 @@ def show_result(batch: Batch, where: Destination, output: OutputOptions) -> int:
     if error is None:
         return deliver_result(batch, where, output)
     if not output.json:
-        batch_commands.note_unvoted_files(batch)
+        batch_commands.print_chain_notes(batch)
     refutation = batch_commands.warn_of_refuted_segment(batch)
     saved = _save_states(batch, where.folder, output)
     if output.json:

@@ -21,7 +21,7 @@ from quorate.cli.options.option_checks import list_typed
 from quorate.cli.terminal import foreground, render
 from quorate.client.blocking import connect
 from quorate.client.chains.local_chains import LocalChainRuns
-from quorate.client.chains.rules import digest_packages, identify_chain, warn_of_dates
+from quorate.client.chains.rules import digest_packages, identify_chain
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, Fitted
 from quorate.client.drafting.input_sources import is_contract
 from quorate.client.drafting.request_to_job import builder_of, is_function, is_model
@@ -110,7 +110,6 @@ def draft_each(
         drafts.identity = identify_chain(template, words, list_typed(options))
         drafts.packages = dict.fromkeys(range(len(files)), digest_packages(template))
         drafts.skips_missing = options.skip_missing
-        warn_of_dates(template)
     return drafts
 
 

@@ -332,18 +332,19 @@ class Batch:
             directory=order.results,
             waits_for=waits_for,
             error=activity.error,
-            notes=(*(self.list_unvoted_notes() if order.checkpoint_exit_code else ()), *activity.notes),
+            notes=(*(self.list_chain_notes() if order.checkpoint_exit_code else ()), *activity.notes),
             function=order.function,
             chain=self._read_chain_progress(order, activity, is_done=bool(done)),
         )
 
-    def list_unvoted_notes(self) -> list[str]:
-        """Return one note if segments of the batch's chains have written files that --vote-on kept from the next."""
+    def list_chain_notes(self) -> list[str]:
+        """Return notes on what has not passed from one segment to the next, each once for all chains of the batch."""
         query = "SELECT DISTINCT path FROM paths WHERE NOT is_voted ORDER BY path"
         with self.transaction() as database:
             paths = [path for (path,) in database.execute(query)]
+            notes = [note for (note,) in database.execute("SELECT MIN(note) FROM notes GROUP BY cause ORDER BY cause")]
         note = f"these files do not pass on to the next segment, because no --vote-on matches them: {some(paths)}"
-        return [note] if paths else []
+        return [note, *notes] if paths else notes
 
     def _read_chain_progress(self, order: BatchOrder, activity: Activity, *, is_done: bool) -> ChainProgress | None:
         if not order.checkpoint_exit_code:

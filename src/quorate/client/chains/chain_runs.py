@@ -311,9 +311,11 @@ class ChainRuns(BatchRuns):
         if element.ok:
             draft = dataclasses.replace(draft, input=b"", module=b"")
         else:
-            draft = draft_next_segment(draft, output, data)
-            require_voted_input(decode(draft.input, RunInput), vote)
+            following = draft_next_segment(draft, output, data)
+            require_voted_input(decode(following.input, RunInput), vote)
             chain.add_paths(element)
+            chain.add_notes(rules.list_date_notes(draft, following))
+            draft = following
         row = SegmentRow(number, view.job, view.agreed, view.elapsed_ms, view.ended_ms, state, has_large, element.ok)
         is_saved_now = element.ok and bool(self._drafts.files)
         printed = rules.build_segment_output(element, log, output)

@@ -124,6 +124,7 @@ def _add_segment(chain: Chain, draft: Draft, ran: RanHere, elapsed_ms: int) -> N
     row = SegmentRow(draft.segment, "", 0, elapsed_ms, now_ms(), state, bool(large), is_last=False)
     following = draft_next_segment(draft, ran.output, local_state=large)
     chain.add_paths(element)
+    chain.add_notes(rules.list_date_notes(draft, following))
     chain.add(row, rules.build_segment_output(element, ran.logs[0], ran.output), None, following, None)
     for older in set(chain.folder.glob("*")) - {folder}:
         shutil.rmtree(older, ignore_errors=True)
@@ -178,7 +179,7 @@ class LocalChainRuns(FileRuns):
             end = run_segments(
                 chain, draft, packages, self._exit_code, run, lambda record, parts: record.require_complete(None)
             )
-            for line in (*chain.batch.list_unvoted_notes(), *end.joined.list_notes()):
+            for line in (*chain.batch.list_chain_notes(), *end.joined.list_notes()):
                 self._results.add_note(place, line)
             return RanHere((end.joined.element,), (end.joined.log,), end.ran.fuel_used)
 

@@ -6,8 +6,10 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import os
+import posixpath
 import re
 import secrets
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
@@ -24,16 +26,17 @@ from quorate.client.records.draft_origin import Origin
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import hash_content, list_contents
-from quorate.client.user_text.user_warnings import print_warning
 from quorate.crypto.digests import KEY_BYTES, digest
 from quorate.execute.containers.task import split_off_image
+from quorate.execute.kinds import kind_of
 from quorate.files.file_formatting import some
+from quorate.files.job_paths import name_of
 from quorate.model.runs.output import Output
 from quorate.model.runs.segments import can_be_state, list_folders_above
 from quorate.model.runs.trap import RunStatus
-from quorate.model.runs.workspace import NO_WORKSPACE, PACKAGES, RUN_INPUT, RunInput
+from quorate.model.runs.workspace import PACKAGES, RunInput
 from quorate.model.serialization.codec import decode, encode
-from quorate.model.units import MIB, Digest
+from quorate.model.units import Digest
 from quorate.verify.methods import method_of
 
 FIELD = "checkpoint-exit-code"
@@ -57,11 +60,6 @@ CHANGEABLE_OPTIONS = frozenset(
     }
 )
 """A command that differs only in these options continues the same chain."""
-_COMPARES_DATES = re.compile(
-    rb"\b(get[mc]time|st_[mc]time|file\.mtime|lastModified)|\$mtime\b"
-    rb"|\bls( +-\w+)* +-[a-zA-Z1]*t|\s-(newer|nt|ot)\s|%T@"
-)
-CODE_BYTES_MAX = MIB
 
 
 class JoinedRun(NamedTuple):
@@ -119,20 +117,38 @@ def digest_packages(draft: Draft) -> str:
     return digest("draft", *draft.modules, msgspec.msgpack.encode(files)).hex()
 
 
-def warn_of_dates(draft: Draft) -> None:
-    """Warn if the user's code seems to read the dates of files. A program that continues from its newest checkpoint
-    would take any of them, and still succeed. No runtime records such reads, so only the text can tell."""
-    given = decode(draft.input, RunInput) if draft.input_media == RUN_INPUT else RunInput(NO_WORKSPACE, (), ())
-    texts = {"the command": os.fsencode(" ".join(given.arguments))}
-    for file in given.workspace.files:
-        is_own = not file.path.startswith(PACKAGES) and len(file.content) <= CODE_BYTES_MAX
-        if is_own and b"\0" not in file.content:
-            texts[file.path] = file.content
-    if names := [name for name, text in texts.items() if _COMPARES_DATES.search(text)]:
-        print_warning(
-            f"{some(names)} seems to read the dates of files, which do not pass to the next segment; if it finds its "
-            "newest checkpoint that way, the result is wrong; choose the checkpoint by a number in its name"
+def list_date_notes(draft: Draft, following: Draft) -> dict[str, str]:
+    """Return notes, by their cause, if the dates of the state after the segment `draft` could mislead a program that
+    looks for its newest checkpoint. No runtime records whether it does, so only alike files in the state can tell."""
+    before, after = (decode(one.input, RunInput).workspace.segment for one in (draft, following))
+    assert before is not None
+    assert after is not None
+    known = set(zip(before.carried, before.digests, strict=True))
+    changed = [pair[0] for pair in zip(after.carried, after.digests, strict=True) if pair not in known]
+    notes = {}
+    if names := _find_alike(changed):
+        notes["order"] = (
+            f"one segment wrote {some(names)}, so the next sees them dated in the order of their names; this matters "
+            "only if the program picks the newest by date"
         )
+    is_webassembly = kind_of(draft.program).is_judged
+    if not is_webassembly and (names := _find_alike(after.carried)):
+        notes["ctime"] = (
+            f"{some(names)} pass to the next segment without their ctime; to pick the newest, use getmtime or ls -t, "
+            "not getctime or ls -c"
+        )
+    return notes
+
+
+def _find_alike(paths: Sequence[str]) -> list[str]:
+    """Return the names of some files that could be versions of one checkpoint, or none. Apart from numbers, such files
+    have the same directory and the same extension. Without an extension, they begin with the same word."""
+    groups = defaultdict(list)
+    for path in paths:
+        folder, name = posixpath.split(re.sub("[0-9]+", "0", path))
+        kind = posixpath.splitext(name)[1] or re.split(r"[\W_]", name.lstrip("."))[0]
+        groups[folder, kind].append(name_of(path))
+    return next((names for names in groups.values() if len(names) > 1), [])
 
 
 def skips_missing(draft: Draft) -> bool:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import dataclasses
 import shutil
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 import msgspec
@@ -39,6 +39,7 @@ CREATE TABLE IF NOT EXISTS paths (
     run TEXT NOT NULL, path TEXT NOT NULL, is_voted INTEGER NOT NULL, PRIMARY KEY (run, path)
 );
 CREATE INDEX IF NOT EXISTS paths_by_vote ON paths (is_voted);
+CREATE TABLE IF NOT EXISTS notes (run TEXT NOT NULL, cause TEXT NOT NULL, note TEXT NOT NULL, PRIMARY KEY (run, cause));
 """
 TERMS = "terms"
 """The row of the table `chains` whose draft has the limits, the budget and the timeouts of the latest command."""
@@ -103,6 +104,12 @@ class Chain:
         with self.batch.transaction() as database:
             database.executemany("INSERT OR IGNORE INTO paths VALUES (?, ?, ?)", rows)
 
+    def add_notes(self, notes: Mapping[str, str]) -> None:
+        """Record notes for the user by their cause. Only the first of each cause is kept."""
+        rows = [(self.run, cause, note) for cause, note in notes.items()]
+        with self.batch.transaction() as database:
+            database.executemany("INSERT OR IGNORE INTO notes VALUES (?, ?, ?)", rows)
+
     def list_written_paths(self) -> list[str]:
         """Return the paths that have been part of the state, even if a later segment has removed them."""
         with self.batch.transaction() as database:
@@ -122,7 +129,7 @@ class Chain:
 
     def forget(self) -> None:
         with self.batch.transaction() as database:
-            for table in ("chains", "segments", "outputs", "paths"):
+            for table in ("chains", "segments", "outputs", "paths", "notes"):
                 database.execute(f"DELETE FROM {table} WHERE run = ?", (self.run,))
         shutil.rmtree(self.folder, ignore_errors=True)
 

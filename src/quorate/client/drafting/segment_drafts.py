@@ -54,7 +54,8 @@ def draft_first_segment(draft: Draft, exit_code: int, key: bytes) -> Draft:
     first = dataclasses.replace(draft, segment=1, input_media=RUN_INPUT)
     require_possible_segment(quoted_core(first, Parties(Digest(_ZEROS), NodeId(_ZEROS), NodeId(_ZEROS)), Millis(0)))
     given = decode(draft.input, RunInput) if draft.input_media else RunInput(NO_WORKSPACE, (), (draft.input,))
-    workspace = replace(given.workspace, segment=Segment(number=1, exit_code=exit_code, key=key, carried=()))
+    segment = Segment(number=1, exit_code=exit_code, key=key, carried=(), digests=())
+    workspace = replace(given.workspace, segment=segment)
     content = with_workspace(packed(draft.private, given.inputs), workspace, given.arguments)
     first = dataclasses.replace(first, input=content)
     # Older entries of a container have no large files, and the state may need them later.

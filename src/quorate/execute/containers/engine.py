@@ -7,7 +7,7 @@ import asyncio
 import contextlib
 import os
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
@@ -18,7 +18,7 @@ from quorate.crypto.digests import blob_digest, digest
 from quorate.crypto.segment_links import vary_seed
 from quorate.errors import DiskFull, InvalidField, QuorateError, QuotaReached
 from quorate.execute.containers.archive import FIELD, PROCESSORS
-from quorate.execute.containers.layers import PRELOAD, WORK
+from quorate.execute.containers.layers import DATE_S_MAX, PRELOAD, WORK
 from quorate.execute.containers.packing import layer_of_programs, oci_archive
 from quorate.execute.containers.roots import INPUTS_FOLDER, ImageRoots
 from quorate.execute.containers.task import (
@@ -32,7 +32,7 @@ from quorate.execute.containers.task import (
 from quorate.execute.determinism.pinning import pinned, pins_digest
 from quorate.execute.engine import Execution, Limits, Task
 from quorate.execute.limits.cpu_share import WHOLE_CORE
-from quorate.execute.native.command import choose_disk_folder
+from quorate.execute.native.command import choose_disk_folder, large_input_paths
 from quorate.execute.native.data_sets import OpenedData
 from quorate.execute.native.engine import lend_folder
 from quorate.execute.sandbox import disk_trial
@@ -42,6 +42,7 @@ from quorate.execute.sandbox.engine import SandboxEngine, log
 from quorate.execute.sandbox.host_requirements import diagnose_jail_support
 from quorate.execute.sandbox.messages import ImageUnpacked
 from quorate.execute.sandbox.selftest import SHELL, probe_isolation
+from quorate.execute.segment_dates import SECOND_NS, choose_dates, list_carried, list_with_folders
 from quorate.execute.worker_jail import machine_name
 from quorate.files.free_space import measure_free_bytes
 from quorate.files.shared_folders import is_shared
@@ -57,6 +58,8 @@ IN_IMAGE_FOLDER = f"[ -x sh ] && : > written && [ -e /{WORK}/written ]"  # self-
 IS_REVISED = f"{IN_IMAGE_FOLDER} && : > /var/tmp/written"
 HAS_WRITABLE_ROOT = f"{IS_REVISED} && : > /written"
 IS_PINNED = f"[ $(date +%s) = {STARTED_S} ] && read -r flags < /proc/self/personality && [ $flags = 00040000 ]"
+CLOCK_MARGIN_MS = 600_000
+"""Without pins, a container dates its files by the provider's clock, which may be behind the requester's."""
 
 
 class Containers(SandboxEngine):
@@ -156,10 +159,14 @@ class Containers(SandboxEngine):
             async with self._roots.root_of(task):
                 pass
         sets = task.workspace.data[:-1] if task.image_set else task.workspace.data
-        if not (sets or task.local_files):
+        # The first shim hides the date of a file in memory, unless that is in an overlay. An empty layer gives it one.
+        needs_overlay = task.is_pinned and list_carried(task.workspace)
+        if not (sets or task.local_files or needs_overlay):
             return ""
         without_image = msgspec.structs.replace(task, workspace=msgspec.structs.replace(task.workspace, data=sets))
-        folder = await held.enter_async_context(self._data.folder_of(without_image))
+        # The user's large inputs are old already, and other jobs may share their directory.
+        dates_s = _date_inputs(task, set(large_input_paths(task)).intersection(list_carried(task.workspace)))
+        folder = await held.enter_async_context(self._data.folder_of(without_image, tuple(dates_s.items())))
         return str(folder.relative_to(self._base))
 
 
@@ -204,6 +211,17 @@ async def diagnose_containers() -> str:
         return containers.lack
 
 
+def _date_inputs(task: ContainerTask, paths: Iterable[str]) -> dict[str, int]:
+    """Return the dates in seconds of these inputs and their directories, or none if no file is carried."""
+    carried = list_carried(task.workspace)
+    if not carried:
+        return {}
+    started_ns = min(task.started_ms - CLOCK_MARGIN_MS, 1000 * DATE_S_MAX) * 10**6  # each disk must store the dates
+    usual_ns = dict.fromkeys(list_with_folders(paths), started_ns)
+    dates_ns = choose_dates(carried, usual_ns, started_ns)
+    return {path: date_ns // SECOND_NS for path, date_ns in dates_ns.items() if path in usual_ns}
+
+
 def container_command(task: ContainerTask, image: ImageUnpacked) -> JailCommand:
     """Convert a container task into the command for its jail."""
     is_named = task.is_revised and f"{START_VARIABLE}={image.working_folder}" in task.workspace.environment
@@ -215,6 +233,7 @@ def container_command(task: ContainerTask, image: ImageUnpacked) -> JailCommand:
         files=task.workspace.files,
         folder=f"/{WORK}",
         started_ms=task.started_ms,
+        dates_s=_date_inputs(task, (file.path for file in task.workspace.files)),
         image=".",
         image_folder=image.working_folder if is_named or IN_WORKDIR in task.entry.split() else "",
         scratch_folder=image.scratch_folder,

@@ -13,10 +13,12 @@ from quorate.execute.engine import OUTPUT_BYTES_MAX, Task
 from quorate.execute.native.edition_starter import IMAGE, edition_starter, settings_of
 from quorate.execute.native.editions import SECOND_EDITION, Edition, require_edition
 from quorate.execute.sandbox.command import JailCommand, JailMount
+from quorate.execute.segment_dates import choose_dates, list_carried, list_with_folders
+from quorate.files.job_paths import OUTSIDE
 from quorate.model.locks.environment_lock import PYTHON_2_VERSION, EnvironmentLock
 from quorate.model.locks.source_lock import decode_lock
 from quorate.model.locks.wheel_lock import WheelLock
-from quorate.model.runs.run_settings import SETTINGS_FILE, RunSettings
+from quorate.model.runs.run_settings import SETTINGS_FILE, FileTime, RunSettings
 from quorate.model.runs.segments import list_folders_above
 from quorate.model.serialization.codec import decode
 
@@ -33,6 +35,7 @@ LINKS = {"/bin": "usr/bin", "/lib": "usr/lib", "/lib64": "usr/lib64"}
 ENVIRONMENT = ("HOME=/tmp", "LANG=C.UTF-8", "PATH=/usr/bin", "PYTHONDONTWRITEBYTECODE=1")
 LOCAL_PATH = "PATH=/usr/local/bin:/usr/bin"
 """From edition 2 on, the programs of the job's conda packages come first in PATH."""
+ALWAYS_MAKE = "QUORATE_ALWAYS_MAKE=1"
 ACCOUNTS = {"/etc/passwd": b"job:x:1000:1000::/tmp:/bin/sh\n", "/etc/group": b"job:x:1000:\n"}
 
 
@@ -103,29 +106,38 @@ def _files_for_inputs(task: Task, *, is_on_disk: bool) -> dict[str, bytes]:
     return {OUTPUT_LIMIT: size_bytes.to_bytes(8, "little")} if large_input_paths(task) else {}
 
 
-def _without_replaced(settings: RunSettings, carried: set[str]) -> RunSettings:
-    """Drop the times and the empty directories of the user's machine where earlier segments have written files."""
-    times = tuple(one for one in settings.file_times if one.path not in carried)
-    folders = tuple(one for one in settings.empty_folders if carried.isdisjoint((one, *list_folders_above(one))))
+def _with_carried(settings: RunSettings, task: Task, started_ms: int) -> RunSettings:
+    """Date the files of a segment, and drop the user's empty directories where earlier segments have written files."""
+    carried = list_carried(task.workspace)
+    paths = (*(file.path for file in task.workspace.files), *large_input_paths(task))
+    # An input above the working directory may lie in a read-only directory of the system.
+    inner = list_with_folders(path for path in paths if not path.startswith(OUTSIDE))
+    usual_ns = dict.fromkeys(inner, started_ms * 10**6) | {one.path: one.modified_ns for one in settings.file_times}
+    times = tuple(FileTime(*pair) for pair in choose_dates(carried, usual_ns, started_ms * 10**6).items())
+    written = set(carried)
+    folders = tuple(one for one in settings.empty_folders if written.isdisjoint((one, *list_folders_above(one))))
     return msgspec.structs.replace(settings, file_times=times, empty_folders=folders)
 
 
 def _with_edition_starter(command: JailCommand, task: Task, edition: Edition, starter_image: bytes) -> JailCommand:
     workspace = task.workspace
     settings = settings_of(workspace)
-    if workspace.segment:
-        settings = _without_replaced(settings, set(workspace.segment.carried))
+    started_ms = settings.clock_ms or task.started_ms
+    environment: tuple[str, ...] = (*ENVIRONMENT, LOCAL_PATH)
+    if list_carried(workspace):
+        if not settings.file_times:  # the user's files are still equally old, so make cannot tell which are stale
+            environment += (ALWAYS_MAKE,)
+        settings = _with_carried(settings, task, started_ms)
     variables = {entry.partition("=")[0] for entry in workspace.environment}
     starter = edition_starter(edition.load_starter(), settings, variables)
     reserved = (f"{SETTINGS_FILE}/", f"{starter.path}/")  # also drop directories with these names
     own_files = (file for file in workspace.files if not f"{file.path}/".startswith(reserved))
-    started_ms = settings.clock_ms or task.started_ms
     disk_folder = choose_disk_folder(task, started_ms)
     command = msgspec.structs.replace(
         command,
         limits=msgspec.structs.replace(task.limits, allows_large=True),
         argv=(PYTHON, "--", starter.path, *task.args),
-        environment=(*ENVIRONMENT, LOCAL_PATH, *workspace.environment),
+        environment=(*environment, *workspace.environment),
         files=(*own_files, starter),
         started_ms=started_ms,
         system_files=command.system_files

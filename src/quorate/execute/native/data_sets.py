@@ -37,7 +37,9 @@ from quorate.model.runs.large_files import LocalFile
 LINGER_S = 1.0
 """How long the files are kept after a run, so that the next element of an array can reuse them."""
 
-_Inputs: TypeAlias = tuple[tuple[DataSet, ...], tuple[LocalFile, ...]]
+Dates: TypeAlias = tuple[tuple[str, int], ...]
+"""Pairs of a path and its modification time in seconds."""
+_Inputs: TypeAlias = tuple[tuple[DataSet, ...], tuple[LocalFile, ...], Dates]
 
 
 class OpenedData:
@@ -64,12 +66,12 @@ class OpenedData:
                     os.close(lock)
 
     @contextlib.asynccontextmanager
-    async def folder_of(self, task: Task) -> AsyncIterator[Path]:
+    async def folder_of(self, task: Task, dates: Dates = ()) -> AsyncIterator[Path]:
         """Yield the directory with the task's data. Raise TooLarge or the errors of `task.blocks`. On exit, raise a
         WorldError if files were deleted meanwhile, as a cache cleaner may do because of their old timestamps."""
-        sets = task.workspace.data, task.local_files
+        sets = task.workspace.data, task.local_files, dates
         if sets not in self._copies:
-            self._copies[sets] = (_LayerCopy if self._is_layer else _PlainCopy)(self._folder, self._owner)
+            self._copies[sets] = (_LayerCopy if self._is_layer else _PlainCopy)(self._folder, self._owner, dates)
         self._users[sets] += 1
         try:
             copy = self._copies[sets]
@@ -88,7 +90,7 @@ class OpenedData:
         if not task.local_files:
             yield None
             return
-        copy = self._copies[task.workspace.data, task.local_files]
+        copy = self._copies[task.workspace.data, task.local_files, ()]
         checked = () if task.is_observed else task.local_files  # an observed task's caller checks what was read
         await asyncio.to_thread(require_unchanged, checked)
         if self._is_traced:
@@ -121,8 +123,9 @@ class OpenedData:
 
 
 class _PlainCopy:
-    def __init__(self, parent: Path, owner: int) -> None:
+    def __init__(self, parent: Path, owner: int, dates: Dates) -> None:
         self._owner = owner
+        self._dates_s = dict(dates)
         parent.mkdir(exist_ok=True)
         parent.chmod(0o711)
         lock = None
@@ -217,7 +220,8 @@ class _PlainCopy:
         """Normalize modes and timestamps, so that they are the same at every provider, and set the owner."""
         for path in self.folder.rglob("*"):
             path.chmod(0o755 if path.is_dir() else 0o444)
-            os.utime(path, (LARGE_INPUT_DATE_S, LARGE_INPUT_DATE_S))
+            date_s = self._dates_s.get(str(path.relative_to(self.folder)), LARGE_INPUT_DATE_S)
+            os.utime(path, (date_s, date_s))
         if self._owner != os.geteuid():
             os.chown(self.folder, self._owner, self._owner)
 

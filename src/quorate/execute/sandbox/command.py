@@ -25,7 +25,7 @@ PINNED_OPEN_FILES_MAX = 1024
 GUEST_ID = 1000
 """The uid and gid that a command sees."""
 LARGE_INPUT_DATE_S = 1_000_000_000
-"""The modification time of every large input."""
+"""The modification time of every large input, except those that a container's earlier segments have written."""
 
 
 class JailMount(msgspec.Struct, frozen=True):
@@ -101,6 +101,8 @@ class JailCommand(msgspec.Struct, frozen=True, kw_only=True):
     """The job's patterns. The execution reports those that name something which was left out of the result."""
     carried: tuple[str, ...] | None = None
     """For a segment of a chain: the inputs to return even if unchanged. The execution then names the missing ones."""
+    dates_s: dict[str, int] = {}
+    """The modification times of `files` and their directories, by path. Other files have the time `started_ms`."""
 
     @property
     def needs_disk(self) -> bool:

@@ -119,7 +119,7 @@ def _find_results(command: JailCommand, work: Path) -> tuple[dict[str, Path], li
             continue
         if path_problem(path) or not (moved or stat.S_ISREG(status.st_mode)) or _is_reserved(command, path):
             left_out.append(path)
-        elif moved or _is_written(command, status) or _differs(work / path, status, before.get(path)):
+        elif moved or _is_written(command, path, status) or _differs(work / path, status, before.get(path)):
             sources[path] = moved or work / path
     return sources, left_out
 
@@ -162,7 +162,7 @@ def _differs(path: Path, status: os.stat_result, given: bytes | Path | None) -> 
     return given is None or status.st_size != len(given) or path.read_bytes() != given
 
 
-def _is_written(command: JailCommand, status: os.stat_result) -> bool:
+def _is_written(command: JailCommand, path: str, status: os.stat_result) -> bool:
     """Return whether a file counts as an output because the program rewrote it, even with the same content.
 
     This applies only with `command.returns_rewritten`. A file was written if its modification time is neither the
@@ -170,7 +170,8 @@ def _is_written(command: JailCommand, status: os.stat_result) -> bool:
     """
     if command.inputs_layer and status.st_mtime_ns == LARGE_INPUT_DATE_S * 10**9:
         return False  # The overlay has copied a large input, but nothing was written to it.
-    is_set_by_kernel = status.st_mtime_ns != command.started_ms // 1000 * 10**9 and status.st_mtime_ns < _SET_BY_SHIM_NS
+    initial_s = command.dates_s.get(path, command.started_ms // 1000)
+    is_set_by_kernel = status.st_mtime_ns != initial_s * 10**9 and status.st_mtime_ns < _SET_BY_SHIM_NS
     return command.returns_rewritten and is_set_by_kernel
 
 

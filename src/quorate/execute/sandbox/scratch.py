@@ -95,6 +95,8 @@ def _write_files(command: JailCommand) -> None:
     for link, target in command.links.items():
         place(link).parent.mkdir(parents=True, exist_ok=True)
         place(link).symlink_to(target)
+    for name, date_s in command.dates_s.items():
+        os.utime(place(command.folder) / name, (date_s, date_s))
 
 
 def _mount_overlays(command: JailCommand, unshared: set[str]) -> None:

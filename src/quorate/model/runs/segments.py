@@ -6,7 +6,9 @@ never change within a protocol.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable
+from hashlib import sha256
 
 from msgspec.structs import replace
 
@@ -68,7 +70,7 @@ def next_input(given: RunInput, output: Output, state: DataSet | None) -> RunInp
         _require_listed(state, output)
         sets.insert(0, _hide_files(state, can_be_state))  # first, because a container's image must be the last
     sets = [data for data in sets if data.visible_files]
-    carried = list_state(output)
+    carried = _order_state(segment, output)
     data_files = sum(len(data.visible_files) for data in sets)
     if max(len(files), len(carried)) > FILES_MAX or data_files > DATA_FILES_MAX or len(sets) > JOB_SETS_MAX:
         raise TooLarge(
@@ -78,7 +80,7 @@ def next_input(given: RunInput, output: Output, state: DataSet | None) -> RunInp
             fix="have the program remove old checkpoints, or pack its files into an archive",
         )
     try:
-        following = replace(segment, number=segment.number + 1, carried=carried)
+        following = replace(segment, number=segment.number + 1, carried=tuple(carried), digests=tuple(carried.values()))
         ordered = tuple(sorted(files, key=lambda file: file.path))
         result = replace(given, workspace=replace(workspace, files=ordered, data=tuple(sets), segment=following))
     except InvalidField as error:
@@ -91,6 +93,22 @@ def list_folders_above(path: str) -> Iterable[str]:
     """Yield the directories above a path."""
     while path := path.rpartition("/")[0]:
         yield path
+
+
+def _order_state(segment: Segment, output: Output) -> dict[str, bytes]:
+    """Return the digest of each file of the state by its path, with the files that this segment has changed last."""
+    digests = {file.path: sha256(file.content).digest() for file in output.files}
+    digests |= {file.path: file.sha256 for file in read_large_files(output.files)}
+    before = zip(segment.carried, segment.digests, strict=True)
+    unchanged = {path: digest for path, digest in before if digests.get(path) == digest}
+    # The order of writing may differ between members, but checkpoints are usually numbered in that order.
+    changed = sorted((path for path in list_state(output) if path not in unchanged), key=_split_numbers)
+    return unchanged | {path: digests[path] for path in changed}
+
+
+def _split_numbers(path: str) -> list[str | int]:
+    """Return a key that sorts `step9` before `step10`. Text and numbers alternate in it."""
+    return [int(part) if index % 2 else part for index, part in enumerate(re.split("([0-9]+)", path))]
 
 
 def _hide_files(data: DataSet, stays: Callable[[str], bool]) -> DataSet:

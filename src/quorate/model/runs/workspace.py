@@ -102,16 +102,20 @@ def require_paths(paths: Sequence[str], field: str = "files") -> None:
 
 class Segment(Part, frozen=True):
     """A job's place in a chain, counted from 1. A run that ends with `exit_code` asks for another segment. `key` is the
-    key of the chain's tags. `carried` has the paths of the inputs that earlier segments have written."""
+    key of the chain's tags. `carried` has the paths of the inputs that earlier segments have written, in the order
+    of their last change. `digests` has the SHA-256 of each, by which the next change is recognized."""
 
     number: Annotated[int, msgspec.Meta(ge=1, le=2**32)]
     exit_code: Annotated[int, msgspec.Meta(ge=1, le=255)]
     key: Bytes32
     carried: Annotated[tuple[FilePath, ...], msgspec.Meta(max_length=FILES_MAX)]
+    digests: Annotated[tuple[Bytes32, ...], msgspec.Meta(max_length=FILES_MAX)]
 
     def __post_init__(self) -> None:
-        """The paths of `carried` are relative, sorted and unique."""
-        require_paths(self.carried, "carried")
+        """The paths of `carried` are relative and unique, and each has one digest."""
+        require_paths(sorted(self.carried), "carried")
+        if len(self.digests) != len(self.carried):
+            raise InvalidField("a segment must have one digest for each carried file", field="digests")
 
     def __repr__(self) -> str:
         return f"<segment {self.number}>"

@@ -24,7 +24,7 @@ from quorate.execute.wasm.wasi.inodes import FileInode, FolderInode
 from quorate.execute.wasm.wasi.meter import FuelMeter, GuestStopped
 from quorate.execute.wasm.wasi.tree import FileTree
 from quorate.hosting.merkle_dag import HeldPieces, put_folder, walk_files
-from quorate.model.runs.workspace import RunFile
+from quorate.model.runs.workspace import NO_WORKSPACE, RunFile
 from quorate.model.units import MIB, Digest
 from quorate.products.services.client.harness_files import bcrypt_files, harness_files
 from quorate.products.services.client.release_builder import packed
@@ -90,7 +90,8 @@ def seen(tree: FileTree, path: str = "app"):
 def test_requests_see_what_a_plain_folder_would_hold(seed: int) -> None:
     draw, shipped = random.Random(seed), {"a/a/a": b"1", "a/b": b"2", "b/a": b"3", "b/c/b": b"", "c": b"4"}
     for _ in range(10):
-        plain, state = FileTree(meter(), [RunFile(f"app/{path}", data) for path, data in shipped.items()], ()), NO_STATE
+        files = tuple(RunFile(f"app/{path}", data) for path, data in shipped.items())
+        plain, state = FileTree(meter(), replace(NO_WORKSPACE, files=files), ()), NO_STATE
         for _ in range(25):
             tree = tree_of(shipped, state)
             for verb in draw.choices(("write", "mkdir", "remove", "move", "move"), k=draw.randint(1, 4)):

@@ -12,9 +12,9 @@ from collections.abc import Iterator
 from quorate.execute.engine import Task
 from quorate.execute.wasm.wasi.inodes import FileInode, FolderInode, Inode, LinkInode
 from quorate.execute.wasm.wasi.meter import GuestStopped
-from quorate.execute.wasm.wasi.tree import FileTree
+from quorate.execute.wasm.wasi.tree import STARTER_PATH, FileTree
 from quorate.model.runs.trap import RunStatus
-from quorate.model.runs.workspace import FILES_MAX, PACKAGES, PATH_BYTES_MAX, RunFile, path_problem
+from quorate.model.runs.workspace import FILES_MAX, PATH_BYTES_MAX, RunFile, path_problem
 
 
 def changed_files(
@@ -65,7 +65,7 @@ def find_moved_folder(tree: FileTree, task: Task) -> FolderInode | None:
 
     The starter moves them back when the script ends, but not if the fuel runs out. Its last line has its settings.
     """
-    starter = next((file.content for file in task.workspace.files if file.path == f"{PACKAGES}start.py"), b"")
+    starter = next((file.content for file in task.workspace.files if file.path == STARTER_PATH), b"")
     try:
         settings = ast.literal_eval(starter.rpartition(b"\n")[2].partition(b".start")[2].decode())
         names = [name.encode() for name in settings["folder"].split("/") if name]

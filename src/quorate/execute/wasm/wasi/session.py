@@ -44,7 +44,7 @@ class WasiSession:
         self.task, self.tank, self._memory = task, tank, memory
         self.meter = FuelMeter(task, memory)
         self.streams = GuestStreams(task, self.meter, listener)
-        self.tree = FileTree(self.meter, task.workspace.files, mounts)
+        self.tree = FileTree(self.meter, task.workspace, mounts)
         self.descriptors = OpenFiles(self.meter, self.tree.root)
 
     def preopen(self, path: str, name: str) -> None:

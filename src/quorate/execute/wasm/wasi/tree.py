@@ -10,14 +10,16 @@ from collections.abc import Sequence
 from typing import NamedTuple, TypeVar
 
 from quorate.errors import InvalidField
+from quorate.execute.segment_dates import choose_dates, list_carried, list_with_folders
 from quorate.execute.wasm.wasi.abi import CallRefused, Errno
 from quorate.execute.wasm.wasi.file_content import HeldContent, Mount
 from quorate.execute.wasm.wasi.inodes import FileInode, FolderInode, Inode, LinkInode, StreamInode
 from quorate.execute.wasm.wasi.meter import ENTRY_BYTES, ENTRY_FUEL, NAME_FUEL, FuelMeter
 from quorate.execute.wasm.wasi.streams import DEVICES, STREAM_RIGHTS
-from quorate.model.runs.workspace import NAME_BYTES_MAX, RESERVED_NAMES, RESUME_FILE, RunFile
+from quorate.model.runs.workspace import NAME_BYTES_MAX, PACKAGES, RESERVED_NAMES, RESUME_FILE, Workspace
 
 SYSTEM_FOLDERS = tuple(name.encode() for name in RESERVED_NAMES)
+STARTER_PATH = f"{PACKAGES}start.py"
 LINKS_MAX = 32  # symbolic links followed in one path
 AnyInode = TypeVar("AnyInode", bound=Inode)
 
@@ -42,9 +44,12 @@ class PathEnd(NamedTuple):
 class FileTree:
     """A guest's directory tree. It is filled on first access, so a run that uses no files does not pay for it."""
 
-    def __init__(self, meter: FuelMeter, sent: Sequence[RunFile], mounts: Sequence[Mount]) -> None:
+    def __init__(self, meter: FuelMeter, workspace: Workspace, mounts: Sequence[Mount]) -> None:
         self._meter = meter
-        self._sent, self._mounts = sent, mounts
+        self._workspace = workspace
+        self._mounts = mounts
+        self._dated: dict[str, Inode] = {}
+        self._starter: Inode | None = None
         self._filled = False
         self.root = FolderInode()
         self.root.number = self.root.names = self._numbers = 1
@@ -95,6 +100,8 @@ class FileTree:
 
     def forget(self) -> None:
         self.root.entries.clear()
+        self._dated.clear()
+        self._starter = None
         self.resume = FileInode()
 
     def add(self, end: PathEnd, inode: AnyInode) -> AnyInode:
@@ -114,6 +121,10 @@ class FileTree:
                 raise CallRefused(Errno.NOTEMPTY)
             inode.parent = inode
         self._remove_entry(end.folder, end.name)
+        # A script's starter removes itself just before the script begins. By then it has moved the files, and has
+        # applied the user's dates even to paths that an earlier segment has replaced.
+        if inode is self._starter:
+            self._date_inputs()
 
     def move(self, old: PathEnd, new: PathEnd) -> None:
         inode = self._movable(old)
@@ -189,7 +200,7 @@ class FileTree:
         if self._filled:
             return
         self._filled = True
-        saved = next((file for file in self._sent if file.path == RESUME_FILE), None)
+        saved = next((file for file in self._workspace.files if file.path == RESUME_FILE), None)
         self.resume = FileInode(HeldContent(saved.content) if saved else None)
         for name in SYSTEM_FOLDERS:
             self._place(name, self.resume if name == b"resume" else FolderInode(), fixed=name in (b"dev", b"usr"))
@@ -198,9 +209,28 @@ class FileTree:
         for mount in self._mounts:
             for path, content in mount(self._meter):
                 self._place(path.lstrip("/").encode(), FileInode(content), fixed=True)
-        for file in self._sent:
+        for file in self._workspace.files:
             if file is not saved:
                 self._place(file.path.encode(), FileInode(HeldContent(file.content)), fixed=False)
+        if list_carried(self._workspace):
+            paths = [file.path for file in self._workspace.files]
+            paths += [file.path for data in self._workspace.data for file in data.visible_files]
+            self._dated = {path: inode for path in list_with_folders(paths) if (inode := self._look_up(path))}
+            self._starter = self._look_up(STARTER_PATH)
+            self._date_inputs()
+
+    def _look_up(self, path: str) -> Inode | None:
+        """Return the inode at an input's path. Unlike `find`, this costs no fuel."""
+        inode: Inode | None = self.root
+        for name in path.encode().split(b"/"):
+            inode = inode.entries.get(name) if isinstance(inode, FolderInode) else None
+        return inode
+
+    def _date_inputs(self) -> None:
+        usual_ns = {path: inode.modified_ns for path, inode in self._dated.items()}
+        dates_ns = choose_dates(list_carried(self._workspace), usual_ns, self._meter.started_ns)
+        for path, inode in self._dated.items():
+            inode.accessed_ns = inode.modified_ns = dates_ns[path]
 
     def _place(self, path: bytes, inode: Inode, fixed: bool) -> None:
         folder, date_ns = self.root, self._meter.started_ns

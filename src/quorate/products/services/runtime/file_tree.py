@@ -16,7 +16,7 @@ from quorate.execute.wasm.wasi.streams import DEVICES, STREAM_RIGHTS
 from quorate.execute.wasm.wasi.tree import AnyInode, FileTree, PathEnd
 from quorate.hosting.merkle_dag import ITEM_BYTES, Pieces, put_listing
 from quorate.model.runs.trap import RunStatus
-from quorate.model.runs.workspace import FILES_MAX, PATH_DEPTH_MAX
+from quorate.model.runs.workspace import FILES_MAX, NO_WORKSPACE, PATH_DEPTH_MAX
 from quorate.model.services.service_release import FolderItem, Release
 from quorate.model.services.service_slot import SENT_BYTES_MAX, SENT_MAX
 from quorate.model.units import Digest
@@ -38,7 +38,7 @@ class RequestTree(FileTree, ABC):
         state: AppState,
         library: Sequence[tuple[str, Content]],
     ) -> None:
-        super().__init__(meter, (), ())
+        super().__init__(meter, NO_WORKSPACE, ())
         self._filled, self._release, self._library = True, release, library
         self._reader = PieceReader(pieces, meter, max(release.state_bytes, release.memory_bytes))
         self._has_devices = False
