@@ -209,7 +209,7 @@ for step in (step + 1, step + 2):
     open(f'saved/{{step}}', 'w').write(str(step).ljust({size}))
 os.mkdir(f'run{{20 - step}}')
 open(f'run{{20 - step}}/model', 'w').close()
-open('slot_' + 'ab'[step % 4 // 2], 'w').write(str(step))
+if step < 12: open('slot_' + 'ab'[step % 4 // 2], 'w').write(str(step))
 print(newest('saved/*'), open(newest('slot_*')).read(), *sorted(glob.glob('run*'), key=os.path.{getter}))
 print(*(open(name).read() for name in sorted(glob.glob('slot_*'), key=os.path.{getter})))"""
 
@@ -226,7 +226,6 @@ def test_a_script_finds_its_newest_checkpoint_by_date(options: dict[str, object]
     write({"saved/start": "6", "slot_a": "0", "slot_b": "0"})
     source = NEWEST_IN_PYTHON.format(getter=getter, size=size)
     # In the last segment, both slots are carried, and replace inputs that have dates of their own.
-    source = source.replace("open('slot_' +", "if step < 12: open('slot_' +")
     draft = draft_script(source, files=["saved/start", "slot_a", "slot_b"], **options)
     assert [output.stdout.decode() for output in run_segments(draft, 3)] == [
         "saved/8 8 run12\n0 8\n",
