@@ -29,6 +29,22 @@ class VersionNote(ImportantNote):
         return note
 
 
+class ReaderNote(ImportantNote):
+    """A note for the author and for the readers, about something that may make the result differ from the author's own.
+
+    If `RunRecord.notes` returns one, a bundle of that run has its `public` text among its warnings. That text is for
+    strangers, so it must have no value of a variable, no private name and no advice for the author.
+    """
+
+    __slots__ = ("public",)
+    public: str
+
+    def __new__(cls, text: str, public: str) -> ReaderNote:
+        note = super().__new__(cls, text)
+        note.public = public
+        return note
+
+
 class DateNote(str):
     """A note that suggests taking the packages as of an earlier date. It is repeated if the run fails."""
 

@@ -38,7 +38,7 @@ from quorate.execute.sandbox.backend import TRACER
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
 from quorate.files.project_files import SAVED_COMMAND_FILE
-from quorate.files.user_notes import ImportantNote
+from quorate.files.user_notes import ImportantNote, ReaderNote
 from quorate.model.runs.large_files import LocalFile
 from quorate.model.runs.trap import RunStatus
 from quorate.model.runs.workspace import RunInput
@@ -183,7 +183,7 @@ class ProjectBundleMaker(BundleMaker):
         recipe = run_blocking(carry_sources(recipe, contents.private_contents, self._progress))
         self._salts = contents.salts
         earlier = {*verdict.earlier_results, *_find_earlier_results(project, run), *_list_old_outputs(candidate.tree)}
-        warnings = [*RunRecord(None, [result]).compiler_warnings(), *list_warnings(run.steps)]
+        warnings = _list_reader_warnings(run)
         steps = contents.list_steps()
         report = RunReport(
             failed=tuple(_list_failures(run, is_private=contents.log is None))[: layout.FAILED_PROCESSES_MAX],
@@ -191,7 +191,7 @@ class ProjectBundleMaker(BundleMaker):
             earlier_results=tuple(sorted(earlier)),
             unprobed=tuple(sorted(verdict.unprobed)),
             changed_versions=list_version_changes(run.usual.lanes.packing.warnings if run.usual.lanes else ()),
-            warnings=tuple(line[: layout.REMARK_CHARACTERS_MAX] for line in warnings),
+            warnings=tuple(line[: layout.REMARK_CHARACTERS_MAX] for line in warnings[: layout.REMARKS_MAX]),
             instructions=run_blocking(recall_instructions(run.place)),
             # Steps that share a sandbox are observed as one, so the files of each are unknown.
             steps=steps if len(steps) == len(settings_of(run.task.workspace).steps) else (),
@@ -398,6 +398,13 @@ def _make_placeholders(view: JobTree, paths: Collection[str], sized: Collection[
     sizes = {path: len(one) if isinstance(one, bytes) else one.size_bytes for path, one in contents.items()}
     is_small = sum(sizes.values()) <= PLACEHOLDER_BYTES_MAX
     return {path: bytes(sizes.get(path, 0) if is_small else 0) for path in paths}
+
+
+def _list_reader_warnings(run: ProjectRun) -> list[str]:
+    """Return what readers are told about the run. To add to that, let `RunRecord.notes` return a ReaderNote."""
+    notes = RunRecord(run.draft.origin, run.ran.elements).notes()
+    shared = [note.public for note in notes if isinstance(note, ReaderNote)]
+    return [*shared, *RunRecord(None, run.ran.elements).compiler_warnings(), *list_warnings(run.steps)]
 
 
 def _list_failures(run: ProjectRun, *, is_private: bool) -> Iterator[FailedProcess]:
