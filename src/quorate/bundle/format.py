@@ -51,6 +51,8 @@ FAILED_PROCESSES_MAX = 100
 COMMAND_CHARACTERS_MAX = 500
 REMARKS_MAX = 32
 REMARK_CHARACTERS_MAX = 4000
+PLAIN_RUN_PREFIX = "plain run: "
+"""Marks the warnings of a report that describe the author's run without Quorate. Older releases show them too."""
 DETAILS_MAX = 1024
 AUTHORS_MAX = 1000
 LICENSES_MAX = 16
@@ -349,7 +351,7 @@ class RunReport(Document, frozen=True):
         earlier_results: The inputs that are results of an earlier run, which this bundle does not repeat.
         unprobed: The inputs for which it was not tested whether the script writes them when they are missing.
         changed_versions: The packages that were replaced, left out, or taken in a later version.
-        warnings: Why programs that the run compiled may give other bytes on another machine.
+        warnings: Why the result may differ from that of another machine, or of a run without Quorate.
         instructions: Checksums of processor-dependent instructions on the author's machine.
         steps: What each step read and wrote. It is empty if that was not recorded.
         citation: The title, the authors, the licences and the DOI.

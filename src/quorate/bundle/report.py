@@ -26,6 +26,7 @@ REMARKS_SHOWN = 3
 COMMAND_CHARACTERS_SHOWN = 80
 REMARK_CHARACTERS_SHOWN = 800
 CHARACTERS_SHOWN = 4000
+NO_PLAIN_RUN = "the bundle records no comparison with a run without Quorate"
 _ACTIONS = {"made": "made it", "reran": "reran it", "exported": "exported it from a job"}
 
 
@@ -46,6 +47,7 @@ def list_fields(report: BundleCheck) -> list[tuple[str, str]]:
         ("outputs", _describe_outputs(report)),
         *(("source", _describe_source(source, report)) for source in report.sources if source.outputs),
         *list_remarks(report),
+        ("plain", "" if report.plain_run else NO_PLAIN_RUN),
         *_describe_large_files(report.large_files),
         *(("signer", _describe_signer(signer)) for signer in report.signers),
         *(("receipt", f"job {one.job[:8]} of network {one.network}: {one.line}") for one in report.receipts),
@@ -66,6 +68,7 @@ def list_remarks(report: BundleCheck) -> list[tuple[str, str]]:
         lines.append(("versions", f"not the project's: {_cut(change.text, REMARK_CHARACTERS_SHOWN)}{more}"))
     lines += [("instead", text) for text in report.substitutes]
     lines += [("warning", _cut(text, REMARK_CHARACTERS_SHOWN)) for text in report.warnings]
+    lines += [("plain", _cut(text, REMARK_CHARACTERS_SHOWN)) for text in report.plain_run]
     if report.failed:
         failures = _shorten([_describe_failure(process) for process in report.failed], REMARKS_SHOWN)
         lines.append(("failed", f"in the author's run: {failures}"))

@@ -18,6 +18,7 @@ from quorate.bundle.format import (
     NO_REPORT,
     OUTCOME,
     OUTPUTS,
+    PLAIN_RUN_PREFIX,
     RECIPE,
     STDOUT,
     WHEELS,
@@ -140,7 +141,8 @@ class BundleCheck(msgspec.Struct, frozen=True, kw_only=True):
         earlier_results: The paths of the inputs that are results of a run which the bundle does not repeat.
         unprobed: The paths of the inputs that were not tested for being such results.
         changed_versions: How the packages differ from those that the author's project asks for.
-        warnings: Why programs that the run compiled may give other bytes on another machine.
+        warnings: Why the result may differ from that of another machine, or of a run without Quorate.
+        plain_run: How the author's run without Quorate compared with this one. It is empty if none is recorded.
         log_bytes: The size of the bundle's file `log`, which has the standard error of the author's run.
         sources: For each step, the outputs that it wrote and the files that it read. It is empty if that is unknown.
         citation: The title, the authors, the licences and the DOI that the bundle claims, if any.
@@ -174,6 +176,7 @@ class BundleCheck(msgspec.Struct, frozen=True, kw_only=True):
     unprobed: tuple[str, ...] = ()
     changed_versions: tuple[VersionChange, ...] = ()
     warnings: tuple[str, ...] = ()
+    plain_run: tuple[str, ...] = ()
     log_bytes: int = 0
     sources: tuple[ResultSource, ...] = ()
     citation: Citation | None = None
@@ -276,7 +279,10 @@ def check_bundle(bundle: Bundle, trust: ReaderTrust = NO_TRUST) -> BundleCheck:
         earlier_results=report.earlier_results,
         unprobed=report.unprobed,
         changed_versions=report.changed_versions,
-        warnings=report.warnings,
+        warnings=tuple(text for text in report.warnings if not text.startswith(PLAIN_RUN_PREFIX)),
+        plain_run=tuple(
+            one.removeprefix(PLAIN_RUN_PREFIX) for one in report.warnings if one.startswith(PLAIN_RUN_PREFIX)
+        ),
         log_bytes=bundle.outcome.log.size_bytes if bundle.outcome.log else 0,
         sources=trace_sources(report.steps, code),
         citation=report.citation or None,

@@ -15,7 +15,7 @@ app = App(
     name="publish",
     help_epilogue=epilogue(
         "quorate run --save clean.py --then fit.R\nquorate publish paper.zip\n"
-        "quorate publish paper.zip --on lab-server\n"
+        "quorate publish paper.zip --plain-run\nquorate publish paper.zip --on lab-server\n"
         "quorate publish paper.zip --withhold data/people.csv\nquorate publish paper.zip --disclose ../regions.csv",
         *REQUEST_ERRORS,
         errors.UnreadableFile,
@@ -42,6 +42,7 @@ def publish(
     out: Path | None = None,
     force: bool = False,
     new_clock: bool = False,
+    plain_run: bool = False,
     on: str = "",
     slurm: Annotated[str | None, Parameter(allow_leading_hyphen=True)] = None,
     output: OutputOptions = PLAIN,
@@ -68,6 +69,8 @@ def publish(
         Also run the steps that are unchanged.
     new_clock
         Set the fixed clock of the runs to now, and save it in quorate.toml.
+    plain_run
+        Also run the command once outside the sandbox, without changing your files, and compare the results.
     on
         Run and confirm the steps on this SSH host. You are asked for consent here, and your key stays here.
     slurm
@@ -88,6 +91,7 @@ def publish(
         disclose=disclose,
         force=force,
         new_clock=new_clock,
+        plain_run=plain_run,
         on=on,
         slurm=slurm,
     )

@@ -245,5 +245,6 @@ def _list_remarks(report: BundleCheck) -> dict[str, str]:
         "earlier results": [name_of(path) for path in report.earlier_results],
         "replaced versions": [one.text for one in report.changed_versions],
         "warnings": list(report.warnings),
+        "plain run": list(report.plain_run),
     }
     return {name: "; ".join(texts) for name, texts in fields.items() if texts}

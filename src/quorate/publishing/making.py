@@ -117,6 +117,8 @@ class MadeBundle:
             was none.
         derived: The public outputs that derive from withheld files. The printed output is called "stdout".
         differences: For each result that really differs from the file that your own run has left, how it differs.
+        plain_differences: The same for the plain run, with the files that only one run wrote. `report.plain_run` says
+            whether it was made and has succeeded.
     """
 
     path: Path
@@ -131,6 +133,7 @@ class MadeBundle:
     changed: tuple[str, ...] | None = None
     derived: tuple[str, ...] = ()
     differences: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    plain_differences: Mapping[str, str] = dataclasses.field(default_factory=dict)
 
 
 class LocalRunner:

@@ -46,7 +46,7 @@ INLINE_ROOM_BYTES = INLINE_TOTAL_BYTES_MAX - 4 * MIB
 """Leaves room in a job's input for its settings and the names of its files."""
 READ_BY_PRODUCTS = "read by-products"
 """The project record's key for TeX's auxiliary files that count as inputs, as no step typesets their document."""
-_SHOWN_FIGURE = re.compile(r"figure-\d+\.\w+")
+SHOWN_FIGURE = re.compile(r"figure-\d+\.\w+")
 """Quorate's launcher saves shown figures under these names. It skips names that exist, so old figures are hidden."""
 
 
@@ -215,7 +215,7 @@ def _walk_project() -> Iterator[str]:
         for entry in entries:
             name = folder + entry.name
             if not entry.is_dir(follow_symlinks=False):
-                yield from () if has_secret_name(name) or _SHOWN_FIGURE.fullmatch(name) else [name]
+                yield from () if has_secret_name(name) or SHOWN_FIGURE.fullmatch(name) else [name]
                 continue
             if entry.name == ".git":  # Scripts use it to find the project's root.
                 yield from (f"{name}/", f"{name}/HEAD")

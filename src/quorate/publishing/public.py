@@ -48,6 +48,7 @@ def make_bundle(
     cores: int | None = None,
     force: bool = False,
     new_clock: bool = False,
+    plain_run: bool = False,
     out: PathName | None = None,
     progress: Callable[[str, str], None] | None = None,
 ) -> MadeBundle:
@@ -80,6 +81,8 @@ def make_bundle(
         cores: The number of cores that the script uses.
         force: Also run and confirm the steps that are unchanged since their last run.
         new_clock: Start the scripts' clock at the present time, and not at that of the project's first run.
+        plain_run: Also run the script once outside the sandbox, with your environment, and compare the results. Your
+            files stay unchanged. Readers are told which results differ.
         out: Save the result files in this directory. They replace files of the same name. By default they are
             only in the bundle.
         progress: Is called with a label and a line for each note, as it arises.
@@ -102,7 +105,7 @@ def make_bundle(
     require_local(bundle, "bundle")
     require_local(out, "out")
     _require_type(bool, "True or False", nearest_versions=nearest_versions, skip_missing=skip_missing)
-    _require_type(bool, "True or False", force=force, new_clock=new_clock)
+    _require_type(bool, "True or False", force=force, new_clock=new_clock, plain_run=plain_run)
     _require_type(int | None, "an integer", seed=seed, cores=cores)
     _require_type(bytes, "bytes", stdin=stdin)
     _require_type(str, "a string", as_of=as_of)
@@ -134,7 +137,7 @@ def make_bundle(
     disclosed = _list_names("disclose", disclose)
     save_before_run(withheld, notes)
     maker = ProjectBundleMaker(Path(bundle), Consent(withheld, disclosed, read_decisions(withheld, disclosed)), notes)
-    made = maker.make(request, choices._replace(is_forced=force), folder)
+    made = maker.make(request, choices._replace(is_forced=force, wants_plain_run=plain_run), folder)
     return dataclasses.replace(made, notes=tuple(notes.lines))
 
 

@@ -28,6 +28,7 @@ NOT_OPTIONS = {"program", "arguments", "clock", "private-outputs", "public-outpu
 """Keys of `quorate.toml` that cannot be typed as options. The cases set them too."""
 ELSEWHERE = {
     "--on": "clients/test_clusters.py::test_a_server_gets_only_changes_and_the_laptop_signs",
+    "--plain-run": "publishing/test_plain_runs.py::test_readers_get_the_names_of_what_differs_in_both_directions",
     "--slurm": "clients/test_clusters.py::test_an_array_survives_a_cut_a_killed_driver_and_a_killed_element",
 }
 """Options that need a costly setting, with the test that reruns their bundle there."""

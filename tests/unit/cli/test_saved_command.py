@@ -91,7 +91,7 @@ def test_each_key_is_an_option_with_its_default_and_none_is_for_a_network() -> N
         "clock",
     }
     savable = {name for name, scope in SCOPES.items() if Mode.SAVE in scope.modes}
-    assert savable - keys.keys() == {"arg", "bundle", "save", "force", "new_clock", "on", "slurm"}
+    assert savable - keys.keys() == {"arg", "bundle", "save", "force", "new_clock", "plain_run", "on", "slurm"}
     assert keys.keys() & SCOPES.keys() <= savable
     assert "bundle" not in keys
 

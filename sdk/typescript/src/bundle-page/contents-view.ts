@@ -52,6 +52,7 @@ const ORIGINS = {
   address: "another repository",
 };
 const OPEN_SCRIPTS = 3;
+const PLAIN_RUN_PREFIX = "plain run: ";
 const REMARKS_SHOWN = 5;
 
 export function contentCards(bundle: ConsistentBundle, facts: Facts): HTMLElement[] {
@@ -126,6 +127,10 @@ function reportCards({ outcome: { report }, placeholders, files }: ConsistentBun
       sentence(text),
       details.length > 0 && disclosure(countOf(details.length, "more package"), ...details.map(sentence)),
     );
+  const warnings = report.warnings.filter((text) => !text.startsWith(PLAIN_RUN_PREFIX));
+  const plainRun = report.warnings
+    .filter((text) => text.startsWith(PLAIN_RUN_PREFIX))
+    .map((text) => text.slice(PLAIN_RUN_PREFIX.length));
   const log = files.get(LOG);
   const parts = [
     group(
@@ -134,7 +139,13 @@ function reportCards({ outcome: { report }, placeholders, files }: ConsistentBun
       report.changed_versions,
       ({ text, details }) => remark(text, details),
     ),
-    group("Compiled programs", "These may give other bytes on another machine.", report.warnings, (text) =>
+    group(
+      "Plain run",
+      "An author can also run the command without Quorate, and have the results compared.",
+      plainRun.length ? plainRun : ["the bundle records no such comparison"],
+      (text) => remark(text),
+    ),
+    group("Warnings", "The result may differ on another machine, or without Quorate.", warnings, (text) =>
       remark(text),
     ),
     group("Failed processes", "The run went on after these had failed.", report.failed, failure),
@@ -158,7 +169,7 @@ function reportCards({ outcome: { report }, placeholders, files }: ConsistentBun
     ),
     log ? [element("h3", "Log"), fileView("log.txt", log, { label: "Standard error" })] : [],
   ].flat();
-  return parts.length ? [card("The author's report", "A rerun does not check it", parts)] : [];
+  return [card("The author's report", "A rerun does not check it", parts)];
 }
 
 export function codeCard({ code, start, files, recipe }: ConsistentBundle): HTMLElement {

@@ -233,6 +233,6 @@ def _make_out_relative(out: Path, top: Path) -> Path:
 
 
 def _list_fields(options: object) -> dict[str, object]:
-    """Return the options as a dict for the host, without `save` and those that would make it forward the run again."""
+    """Return the options for the host, without those that are only for this machine or would forward the run."""
     fields: dict[str, object] = msgspec.to_builtins(options, enc_hook=os.fspath)
-    return {name: value for name, value in fields.items() if name not in ("on", "slurm", "save")}
+    return {name: value for name, value in fields.items() if name not in ("on", "slurm", "save", "plain_run")}

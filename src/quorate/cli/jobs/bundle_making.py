@@ -101,6 +101,9 @@ def run_project(
     if not result_options.is_detached:
         choices = ProjectChoices(clock_ms, on_drafted=lambda draft: on_drafted())
         return run_steps(words, options, result_options, output, choices)
+    if result_options.plain_run:
+        message = "--plain-run cannot be used with --on or --slurm, because it needs your environment on this machine"
+        raise errors.ContradictoryOptions(message, field="plain-run", fix="pass only one of them")
     from quorate.cli.hosts.starting import start_run  # slow import
 
     destination(result_options.out)  # validate the options before logging in to the host
@@ -129,6 +132,7 @@ def run_steps(
         unsent=hosted.unsent if hosted else (),
         has_new_clock=result_options.new_clock,
         is_forced=result_options.force,
+        wants_plain_run=result_options.plain_run,
         array=parse_array(result_options.seeds, result_options.each, options.seed),
         excluded=[Path(SAVED_COMMAND_FILE)],
     )

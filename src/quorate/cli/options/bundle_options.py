@@ -21,6 +21,7 @@ FOR_WRITING = Scope(FOR_BUNDLES.modes, fixes={Mode.AWAY: "omit --bundle, and the
 FOR_CONSENT = replace(FOR_BUNDLES, modes=Mode.BUNDLE | Mode.SAVE, is_before_program=True)
 FOR_REPEATS = replace(FOR_CONSENT, modes=NATIVE_PROJECTS | Mode.AWAY)
 FOR_MANY = replace(FOR_REPEATS, modes=FOR_REPEATS.modes | Mode.EACH | Mode.HERE)
+FOR_PLAIN_RUN = Scope(FOR_CONSENT.modes, is_before_program=True, needs="--bundle", requires="bundle")
 FOR_HOSTS = Scope(NATIVE_PROJECTS, is_before_program=True)
 
 
@@ -46,6 +47,9 @@ class RunResultOptions(ResultOptions):
     discard the state, and begin again. Put it before PROGRAM."""
     new_clock: Annotated[bool, Parameter(group=PUBLISHING), FOR_REPEATS] = False
     """With --bundle, --save or a saved command: set the fixed clock of the runs to now. Put it before PROGRAM."""
+    plain_run: Annotated[bool, Parameter(group=PUBLISHING), FOR_PLAIN_RUN] = False
+    """With --bundle: also run the command once outside the sandbox, without changing your files, and compare the
+    results. Put it before PROGRAM."""
     on: Annotated[str, Parameter(group=HOSTS), FOR_HOSTS] = ""
     """Copy the project to this SSH host, run it there, and bring the results back. Put it before PROGRAM."""
     slurm: Annotated[str | None, Parameter(group=HOSTS, allow_leading_hyphen=True), FOR_HOSTS] = None

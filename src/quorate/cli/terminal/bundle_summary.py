@@ -49,6 +49,8 @@ def announce_bundle(made: MadeBundle, *, is_json: bool) -> dict[str, Any]:
         facts |= {"public": made.public, "private": made.private, "changed": made.changed, "derived": made.derived}
     if made.differences:
         facts["differences"] = made.differences
+    if report.plain_run:
+        facts |= {"plain_run": report.plain_run, "plain_differences": made.plain_differences}
     beside = {"large_folder": made.large_folder, "opening": made.opening}
     return facts | {name: str(place) for name, place in beside.items() if place}
 

@@ -89,9 +89,7 @@ def environments(folder: Path, *, is_running: bool = False) -> list[Environment]
         name = "" if is_own_checkout(Path(sys.prefix).parent) else "this Python"
         python = "{}.{}".format(*sys.version_info) if name else ""
         return [Environment([Path(entry).absolute() for entry in sys.path if entry], name, python)]
-    prefixes = list_activated_prefixes()
-    near = (each / name for each in folders_above(folder) for name in (".venv", "venv", "env"))
-    prefixes += [each for each in near if os.path.isfile(each / "pyvenv.cfg")][:1]
+    prefixes = [*list_activated_prefixes(), *list_nearby_prefixes(folder)]
     programs = [prefix / "bin" / "python" for prefix in prefixes]
     programs += [_behind_shim(Path(each), folder) for each in map(shutil.which, ("python", "python3")) if each]
     first = _list_python_path()
@@ -102,6 +100,12 @@ def environments(folder: Path, *, is_running: bool = False) -> list[Environment]
             is_named = prefix in prefixes and not is_own_checkout(prefix.parent)
             found[sites] = Environment([*first, *sites], *((prefix.name, _python_of(prefix)) if is_named else ()))
     return list(found.values())
+
+
+def list_nearby_prefixes(folder: Path) -> list[Path]:
+    """Return the virtual environment in the project of `folder`, as a list that is empty if there is none."""
+    near = (each / name for each in folders_above(folder) for name in (".venv", "venv", "env"))
+    return [each for each in near if os.path.isfile(each / "pyvenv.cfg")][:1]
 
 
 def list_activated_prefixes() -> list[Path]:

@@ -23,7 +23,12 @@ _NEW_PROCESSES = 0x20000000  # CLONE_NEWPID
 _NO_SETUID_OR_DEVICES = 0x6
 _NO_EXEC = 0x8
 _BIND_RECURSIVELY = 0x5000
+_PRIVATE_RECURSIVELY = 0x44000
 _PR_SET_DUMPABLE = 4
+_MOUNT_SETATTR = 442
+_AT_CURRENT_FOLDER = -100
+_AT_RECURSIVE = 0x8000
+_READ_ONLY = 0x1
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
@@ -39,18 +44,50 @@ def enter(line: int) -> None:
     if user == 0:
         raise UnsupportedMachine(f"jails never run as root, and root cannot become user {worker_jail.NOBODY} here")
     _libc.prctl(_PR_SET_DUMPABLE, 1, 0, 0, 0)  # after a uid change, root would own the files of /proc/self
-    _require(_libc.unshare(_NEW_USERS | _NEW_MOUNTS | _NEW_PROCESSES), "user namespaces")
-    for name, text in (("setgroups", "deny"), ("uid_map", f"{user} {user} 1"), ("gid_map", f"{group} {group} 1")):
-        try:
-            Path("/proc/self", name).write_text(text)
-        except PermissionError:
-            raise UnsupportedMachine("a security policy refuses user namespaces to this user") from None
+    _unshare_with_user(user, group)
     Path("/proc/self/oom_score_adj").write_text("1000")  # if memory runs out, the jail is killed first
     worker_jail.forbid_dumps()
     if first := os.fork():
         _wait_and_kill_namespace(first, line)
     worker_jail.die_with(0)
     _mount("proc", Path("/proc"), "proc", _NO_SETUID_OR_DEVICES | _NO_EXEC)
+
+
+def enter_as_user(line: int) -> None:
+    """Enter new mount and process namespaces like `enter`, but keep the user's identity, even if that is root."""
+    # In a user namespace, root could no longer read the files of other users.
+    if _libc.unshare(_NEW_MOUNTS | _NEW_PROCESSES) != 0:
+        _unshare_with_user(os.geteuid(), os.getegid())
+    _mount("none", Path("/"), "", _PRIVATE_RECURSIVELY)  # otherwise root's new mounts would appear on the machine
+    if first := os.fork():
+        _wait_and_kill_namespace(first, line)
+    worker_jail.die_with(0)
+    _mount("proc", Path("/proc"), "proc", _NO_SETUID_OR_DEVICES | _NO_EXEC)
+
+
+def _unshare_with_user(user: int, group: int) -> None:
+    _require(_libc.unshare(_NEW_USERS | _NEW_MOUNTS | _NEW_PROCESSES), "user namespaces")
+    for name, text in (("setgroups", "deny"), ("uid_map", f"{user} {user} 1"), ("gid_map", f"{group} {group} 1")):
+        try:
+            Path("/proc/self", name).write_text(text)
+        except PermissionError:
+            raise UnsupportedMachine("a security policy refuses user namespaces to this user") from None
+
+
+def make_read_only_except(folder: Path) -> int:
+    """Make all mounts of this namespace read-only, apart from /proc and `folder`. Return a descriptor of `folder`."""
+    _mount(str(folder), folder, "", _BIND_RECURSIVELY)
+    for target, flags, added, removed in (
+        (Path("/"), _AT_RECURSIVE, _READ_ONLY, 0),
+        (Path("/proc"), 0, 0, _READ_ONLY),
+        (folder, 0, 0, _READ_ONLY),
+    ):
+        attributes = (ctypes.c_uint64 * 4)(added, removed, 0, 0)
+        call, start, flag_bits, size = map(
+            ctypes.c_long, (_MOUNT_SETATTR, _AT_CURRENT_FOLDER, flags, ctypes.sizeof(attributes))
+        )
+        _require(_libc.syscall(call, start, bytes(target), flag_bits, attributes, size), "read-only mounts")
+    return os.open(folder, os.O_PATH | os.O_DIRECTORY)
 
 
 def mount_memory(target: Path, size_bytes: int, entries: int) -> None:

@@ -80,7 +80,7 @@ def compare_results(
         key = (name, hash_content(content))
         with contextlib.suppress(OSError):
             if key not in record.compared and _is_authors_result(name, record, is_input=name in read):
-                record.compared[key] = _compare_file(Path(name), content, record.state.clock_ms)
+                record.compared[key] = compare_file(Path(name), content, record.state.clock_ms)
         if (difference := record.compared.get(key)) is not None:
             found[name] = difference
     record.differences = {name: difference for name, difference in found.items() if difference}
@@ -123,7 +123,7 @@ def _is_authors_result(name: str, record: ProjectRecord, *, is_input: bool) -> b
     return not is_input or (name.endswith(".ipynb") and b'"output_type"' in Path(name).read_bytes())
 
 
-def _compare_file(place: Path, content: FileContent, clock_ms: int) -> str | None:
+def compare_file(place: Path, content: FileContent, clock_ms: int) -> str | None:
     """Return how the result differs from the file, or None if they have the same bytes."""
     if hash_file(place) == hash_content(content):
         return None

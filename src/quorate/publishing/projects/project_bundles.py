@@ -65,6 +65,7 @@ from quorate.publishing.processors import name_used_sandbox, recall_instructions
 from quorate.publishing.progress import Progress
 from quorate.publishing.project_record import LastBundle, ProjectRecord
 from quorate.publishing.project_view import INLINE_ROOM_BYTES, is_users_file, list_parents
+from quorate.publishing.projects import plain_runs
 from quorate.publishing.projects.array_checks import list_warnings
 from quorate.publishing.projects.author_results import compare_results, report_differences
 from quorate.publishing.projects.bundle_contents import BundleContents
@@ -106,9 +107,14 @@ class ProjectBundleMaker(BundleMaker):
         disclosed = [os.path.expanduser(name) for name in consent.disclosed]
         self._consent = consent._replace(withheld=self._withheld, disclosed=disclosed)
         self._checker = StepChecker(path.parent, progress)
+        self._wants_plain_run = False
 
     def extend(self, choices: ProjectChoices) -> ProjectChoices:
         """Return the choices, extended with the checks and the excluded files that publishing needs."""
+
+        if choices.wants_plain_run:
+            plain_runs.require_possible(is_array=bool(choices.array))
+        self._wants_plain_run = choices.wants_plain_run
 
         def on_drafted(draft: Draft) -> None:
             refuse_in_bundle(draft.lanes.packing.private if draft.lanes else ())
@@ -172,6 +178,7 @@ class ProjectBundleMaker(BundleMaker):
 
         Raises a UserError, a JobError or a WorldError.
         """
+        self._offer_plain_run(project, first)
         run, candidate, recipe, verdict = self._confirm_run(project, first)
         (result,) = run.ran.elements
         require_result(result)
@@ -183,7 +190,8 @@ class ProjectBundleMaker(BundleMaker):
         recipe = run_blocking(carry_sources(recipe, contents.private_contents, self._progress))
         self._salts = contents.salts
         earlier = {*verdict.earlier_results, *_find_earlier_results(project, run), *_list_old_outputs(candidate.tree)}
-        warnings = _list_reader_warnings(run)
+        remarks, plain_differences = self._compare_with_author(project, run, contents)
+        warnings = [*remarks, *_list_reader_warnings(run)]
         steps = contents.list_steps()
         report = RunReport(
             failed=tuple(_list_failures(run, is_private=contents.log is None))[: layout.FAILED_PROCESSES_MAX],
@@ -220,9 +228,31 @@ class ProjectBundleMaker(BundleMaker):
         project.record.save()
         public = tuple(dict.fromkeys((*contents.public, *([CITATION_FILE] if report.citation else []))))
         made = dataclasses.replace(made, public=public, private=contents.private, derived=contents.derived)
+        made = dataclasses.replace(made, plain_differences=plain_differences)
         return dataclasses.replace(
             made, changed=changed, stdout=result.written, differences=project.record.differences
         ), run
+
+    def _offer_plain_run(self, project: Project, first: ProjectRun) -> None:
+        is_elsewhere = self._consent.is_hosted or first.place.cluster
+        is_array = bool(first.steps[0].folder)
+        if not (self._wants_plain_run or is_elsewhere or is_array):
+            self._wants_plain_run = plain_runs.offer_plain_run(project.record, project.runner.ask)
+
+    def _compare_with_author(
+        self, project: Project, run: ProjectRun, contents: BundleContents
+    ) -> tuple[list[str], dict[str, str]]:
+        """Make the plain run if it is wanted. Return the warnings for readers, and its differences for the author."""
+        if not self._wants_plain_run:
+            names = some(sorted(project.record.differences), plain_runs.NAMES_MAX)
+            warning = f"the author's own files, which may be from older code, differ from the results {names}"
+            return [warning] if names else [], {}
+        self._progress(plain_runs.LABEL, "running your command once outside the sandbox, to compare the results")
+        comparison = plain_runs.compare_plain_run(project.request, run, project.record)
+        plain_runs.report_comparison(comparison, self._progress)
+        has_private_data = bool(contents.private or self._consent.private_names)
+        remarks = plain_runs.list_remarks(comparison, has_private_data=has_private_data)
+        return [layout.PLAIN_RUN_PREFIX + remark for remark in remarks], comparison.differences
 
     def _confirm_run(self, project: Project, first: ProjectRun) -> _Attempt:
         """Find the fewest files with which all steps reproduce their outputs, and return that confirmed attempt."""

@@ -110,6 +110,8 @@ class ProjectChoices(NamedTuple):
     beside_step: Callable[[ProjectRun, ProjectRecord, NativeScripts, str], Awaitable[None]] | None = None
     """Runs in parallel with each step. It gets the run so far, the record, the engine and a result directory."""
     place: Place = HERE
+    wants_plain_run: bool = False
+    """Whether publishing also runs the command outside the sandbox. Only the user may ask for that, never a file."""
 
 
 class Project:
@@ -131,6 +133,11 @@ class Project:
         self._shares_sandbox = any(request.inputs)  # The steps share one standard input.
         self._remakes_all = True
         self._accepts_lack = False  # whether later steps run although an earlier one lacked something
+
+    @property
+    def request(self) -> RunRequest:
+        """The command as the user has given it."""
+        return self._request
 
     def close(self) -> None:
         self._folders.close()

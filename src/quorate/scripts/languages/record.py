@@ -34,6 +34,8 @@ class StepType:
     launcher: str = ""
     """The shell command that runs a script, without the script's name, if the job's startup code cannot run this kind.
     The job then gets a shell step with this command, which every edition and every reader of a bundle supports."""
+    own_command: str = ""
+    """The words before the script's name with which users run it without Quorate. Notebooks and Python have none."""
     list_commands: Callable[[str], str] | None = None
     """For a file that a tool runs: converts its text into shell commands that need the same programs and modules."""
 

@@ -40,7 +40,14 @@ JULIA = Language(
     interpreter="julia",
     # JSON Lines files also end in .jl, and a script that reads such a file does not need Julia.
     step_types=(
-        StepType(kind="julia", title="a Julia script", suffixes=(".jl",), must_be_named=True, launcher=_LAUNCHER),
+        StepType(
+            kind="julia",
+            title="a Julia script",
+            suffixes=(".jl",),
+            must_be_named=True,
+            launcher=_LAUNCHER,
+            own_command="julia",
+        ),
     ),
     find_needs=_find_needs,
     conda_packages=PACKAGE,

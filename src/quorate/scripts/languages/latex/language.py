@@ -29,6 +29,7 @@ LATEX = Language(
             suffixes=(".tex",),
             must_be_named=True,
             launcher="exec latexmk -cd -e '$pdf_mode ||= 1'",  # a latexmkrc may choose another engine
+            own_command="latexmk -cd -e '$pdf_mode ||= 1'",
             list_commands=lambda text: "latexmk",
         ),
     ),

@@ -15,6 +15,7 @@ OCTAVE = Language(
             suffixes=(".m",),
             must_be_named=True,
             launcher="exec octave-cli --no-init-file --no-history --quiet",
+            own_command="octave-cli --quiet",
             list_commands=lambda text: "octave",
         ),
     ),

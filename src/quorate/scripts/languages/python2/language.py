@@ -12,6 +12,7 @@ PYTHON_2 = Language(
             kind=PYTHON_2_KIND,
             title="a script for Python 2",
             launcher="exec python2.7 -u --",
+            own_command="python2.7",
             list_commands=lambda text: "python2.7",
         ),
     ),

@@ -37,6 +37,7 @@ QUARTO = Language(
             title="a Quarto document",
             suffixes=(".qmd",),
             launcher="NO_COLOR=1 exec quarto render",
+            own_command="quarto render",
             list_commands=_list_commands,
         ),
     ),

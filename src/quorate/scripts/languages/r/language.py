@@ -59,8 +59,15 @@ R = Language(
     name="R",
     interpreter="Rscript",
     step_types=(
-        StepType(kind="r", title="an R script", suffixes=(".R",), shebang=rb"#![^\n]*[/ ]Rscript\b"),
-        StepType(kind="r_markdown", title="R Markdown", suffixes=(".Rmd",)),
+        StepType(
+            kind="r", title="an R script", suffixes=(".R",), shebang=rb"#![^\n]*[/ ]Rscript\b", own_command="Rscript"
+        ),
+        StepType(
+            kind="r_markdown",
+            title="R Markdown",
+            suffixes=(".Rmd",),
+            own_command="Rscript -e 'rmarkdown::render(commandArgs(TRUE)[1], quiet = TRUE)'",
+        ),
         StepType(kind="r_notebook", title="a notebook in R", has_kernel=is_r_notebook),
     ),
     find_files=find_files,

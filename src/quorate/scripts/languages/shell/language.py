@@ -10,8 +10,14 @@ SHELL = Language(
     name="shell",
     interpreter="bash|sh",
     step_types=(
-        StepType(kind="shell", title="a shell script", suffixes=(".sh", ".bash"), shebang=rb"#![^\n]*[/ ](ba|da)?sh\b"),
-        StepType(kind="make", title="make", suffixes=(".mk",), file_names=MAKEFILES),
+        StepType(
+            kind="shell",
+            title="a shell script",
+            suffixes=(".sh", ".bash"),
+            shebang=rb"#![^\n]*[/ ](ba|da)?sh\b",
+            own_command="bash",
+        ),
+        StepType(kind="make", title="make", suffixes=(".mk",), file_names=MAKEFILES, own_command="make -f"),
     ),
     find_files=find_files,
 )

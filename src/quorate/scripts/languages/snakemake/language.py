@@ -18,6 +18,7 @@ SNAKEMAKE = Language(
             file_names=("Snakefile", "snakefile"),
             # --forceall recomputes up-to-date results, so that every result comes from this run.
             launcher="exec snakemake --forceall --cores 1 --snakefile",
+            own_command="snakemake --forceall --cores 1 --snakefile",
             list_commands=lambda text: "snakemake\npython\n" + text.replace('"', "\n"),
         ),
     ),
