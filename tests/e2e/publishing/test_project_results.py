@@ -43,6 +43,7 @@ def test_a_real_difference_is_told_for_as_long_as_the_authors_file_lies_there(au
     assert (list_skipped(published), published.err.count(TOLD)) == (["study.py"], 1)
     assert published.err.index(TOLD) < published.err.index("signed ")
     assert not any(b"5.88" in content or b"4.125" in content for content in read_bundle().values())
+    assert quorate.verify_bundle(BUNDLE).warnings[0].endswith("differ from the results mean.txt")
     answer = json.loads(author.run(f"publish {BUNDLE} --json").out)
     assert [*answer["bundle"]["differences"]] == ["mean.txt"]
     assert [(one["how"], "difference" in one) for one in answer["files"]] == [("beside", True), ("equivalent", False)]

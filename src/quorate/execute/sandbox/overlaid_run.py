@@ -75,7 +75,7 @@ def run_overlaid(order: OverlaidOrder) -> Iterator[OverlaidRun]:
         words = [sys.executable, "-P", "-m", __name__, str(scratch)]
         # A new session keeps Ctrl-C from the child. Closing the socket ends all its processes instead.
         with theirs:
-            child = subprocess.Popen(words, stdin=theirs, stderr=subprocess.PIPE, start_new_session=True)
+            child = subprocess.Popen(words, stdin=theirs.fileno(), stderr=subprocess.PIPE, start_new_session=True)
         with child, ours:
             assert child.stderr is not None
             complaint = child.stderr.read().decode(errors="replace").strip()

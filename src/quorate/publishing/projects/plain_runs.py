@@ -120,7 +120,9 @@ def compare_plain_run(request: RunRequest, run: ProjectRun, record: ProjectRecor
         # The job's results may be saved already, and would let `make` or a script's cache skip the work.
         hidden=[*map(os.fsencode, {*results, *old, *record.state.folders} - run.input_names)],
         replaced={os.fsencode(name): content for name, content in rewritten.items() if isinstance(content, bytes)},
-        folders=[*map(os.fsencode, {Path.home(), tempfile.gettempdir(), *(Path(name).parent for name in results)})],
+        folders=[
+            *map(os.fsencode, {Path.home(), Path(tempfile.gettempdir()), *(Path(name).parent for name in results)})
+        ],
     )
     with _run_protected(order) as done:
         if done.ends[-1].exit_code:
@@ -128,11 +130,11 @@ def compare_plain_run(request: RunRequest, run: ProjectRun, record: ProjectRecor
         comparison = _compare_files(done.written, results, run, record.state.clock_ms)
         # Jupyter prints nothing, because the output of the cells goes into the notebook, which is compared as a file.
         printing = [number for number, (program, _) in enumerate(steps) if not is_notebook(program)]
-        if len(run.steps) == len(steps):
+        if printing and len(run.steps) == len(steps):
             printed = b"".join(run.steps[number].result.done.output for number in printing)
         elif len(printing) == len(steps):
             printed = run.ran.elements[0].written
-        else:  # The steps have shared a sandbox, so the notebook's part of the output is unknown.
+        else:  # There are only notebooks, or their part of the output of a shared sandbox is unknown.
             return comparison._replace(has_compared_output=False)
         with tempfile.NamedTemporaryFile() as joined:
             joined.writelines(done.ends[number].printed.read_bytes() for number in printing)
