@@ -225,13 +225,16 @@ class Observation(NamedTuple):
 
     `read` lists the inputs that were read before being replaced, by their paths in the job. `touched` and `updated`
     hold absolute paths in the sandbox. `touched` paths exist and were tested, entered, listed or created. `updated`
-    paths were written without discarding their previous content.
+    paths were written without discarding their previous content. `missing` has absolute paths that a process did not
+    find, and `unset` the environment variables that one looked up in vain. Editions before the fifth report neither.
     """
 
     read: tuple[str, ...]
     touched: tuple[str, ...]
     updated: tuple[str, ...]
     failed: tuple[FailedCommand, ...]
+    missing: tuple[str, ...] = ()
+    unset: tuple[str, ...] = ()
 
 
 class Execution(msgspec.Struct, frozen=True, kw_only=True):

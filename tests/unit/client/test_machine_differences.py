@@ -8,7 +8,7 @@ from quorate.client.drafting.request_to_job import builder_of
 from quorate.client.records.draft_origin import Origin
 from quorate.client.records.run_record_check import RunRecord
 from quorate.errors import BadScript
-from quorate.scripts.languages.r.needs import warn_of_own_settings
+from quorate.scripts.languages.r.own_settings import warn_of_own_settings
 from quorate.scripts.languages.shell.differences import list_shell_differences
 from quorate.scripts.request import RunRequest
 
@@ -28,6 +28,7 @@ from quorate.scripts.request import RunRequest
         ('[ -x "$step" ] && "$step"', "permissions"),
         ("awk 'BEGIN {srand(1)} rand() < 0.3' rows.txt", "GNU awk"),
         ("which no-such-program", None),
+        ("gcc a.c -L$CONDA_PREFIX/lib", None),
         ("STUDY_LIMIT=5\necho $STUDY_LIMIT $HOME $SENT $STUDY_UNSET", None),
         ("# sort what find gives for $STUDY_LIMIT", None),
         ("export LC_ALL=C\nfind raw | sort", None),
@@ -35,7 +36,7 @@ from quorate.scripts.request import RunRequest
     ],
 )
 def test_a_shell_script_gets_a_note_only_where_this_machine_differs(monkeypatch, text, expected):
-    for name, value in {"STUDY_LIMIT": "7", "SENT": "1", "LC_ALL": "de_DE.UTF-8"}.items():
+    for name, value in {"STUDY_LIMIT": "7", "SENT": "1", "CONDA_PREFIX": "/lab", "LC_ALL": "de_DE.UTF-8"}.items():
         monkeypatch.setenv(name, value)
     notes = list(list_shell_differences(text, ["SENT"]))
     assert [expected in note for note in notes] == [True] if expected else notes == []
@@ -52,11 +53,31 @@ def test_the_settings_that_r_takes_from_outside_the_project_are_named(tmp_path, 
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.setenv("LC_ALL", "de_DE.UTF-8")
     (tmp_path / ".Rprofile").write_text("options(digits = 3)")
-    profile, locale = warn_of_own_settings()
+    profile, locale = warn_of_own_settings(tmp_path / "study", [])
     assert ("~/.Rprofile" in profile, "de_DE" in locale) == (True, True)
     (tmp_path / "study" / ".Rprofile").touch()
     monkeypatch.setenv("LC_ALL", "en_GB.UTF-8")
-    assert list(warn_of_own_settings()) == []
+    monkeypatch.setenv("PATH", str(tmp_path))
+    assert list(warn_of_own_settings(tmp_path / "study", [])) == []
+
+
+@pytest.mark.parametrize(
+    ("order", "sent", "advice"),
+    [
+        ("A B a a1 a_c ab b", [], "--env LC_COLLATE=C makes both alike"),
+        ("a A a1 ab a_c b B", [], "state the levels in the code"),
+        ("A B a a1 a_c ab b", ["LC_COLLATE"], None),
+        ("a A a_c a1 ab b B", [], None),
+    ],
+)
+def test_the_own_r_is_asked_how_it_sorts(tmp_path, monkeypatch, order, sent, advice):
+    (tmp_path / "Rscript").write_text(f"#!/bin/sh\nprintf '4.4.1\\norder {order}\\n' > answer")
+    (tmp_path / "Rscript").chmod(0o755)
+    for name, value in {"PATH": str(tmp_path), "HOME": str(tmp_path), "LC_ALL": "C"}.items():
+        monkeypatch.setenv(name, value)
+    notes = list(warn_of_own_settings(tmp_path, sent))
+    assert [note.rpartition("; ")[2] for note in notes] == ([advice] if advice else [])
+    assert all("unlike the author's R" in note.public for note in notes)
 
 
 def test_a_script_that_follows_links_is_told_that_they_arrive_as_copies(tmp_path, monkeypatch):

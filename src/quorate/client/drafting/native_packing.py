@@ -17,6 +17,7 @@ from quorate.client.drafting.seeds import choose_seed
 from quorate.client.script_variants import Choices, Packing
 from quorate.crypto.digests import blob_digest
 from quorate.environments.conda.c_libraries import C_SUFFIXES, list_c_libraries
+from quorate.environments.conda.requirement import R_BASE
 from quorate.environments.conda.system_packages import COMPILER_PROGRAMS, PACKAGE_OF_PROGRAM, PROGRAMS_OF_SHELL_TOOLS
 from quorate.errors import InvalidField, UserError
 from quorate.execute.native.editions import EDITIONS, FIRST_EDITION, SECOND_EDITION, Edition
@@ -39,6 +40,7 @@ from quorate.scripts.languages.python.entry_points import script_of
 from quorate.scripts.languages.python.script import ReadScript, read_script
 from quorate.scripts.languages.python.starter import file_patterns, starter_file
 from quorate.scripts.languages.python2.imports import list_imports
+from quorate.scripts.languages.r.own_settings import warn_of_own_settings
 from quorate.scripts.languages.record import Language
 from quorate.scripts.languages.shell.commands import modules_named_in, programs_named_in
 from quorate.scripts.languages.shell.differences import list_shell_differences
@@ -62,6 +64,8 @@ _EXTRA_PROGRAMS = frozenset({*PACKAGE_OF_PROGRAM, *COMPILER_PROGRAMS, *PROGRAMS_
 )
 _COMPILING_MODULES = frozenset({"brian2", "cmdstanpy", "pyximport", "pythran"})
 """Python libraries that need a compiler at run time."""
+_CONDA_HEADERS = re.compile(r"""CONDA_PREFIX[)}"]*/include\b""")
+"""Matches a use of the environment's headers. Packages keep their headers only in a job that has a compiler."""
 _FIRST_WITH_OTHER_SOURCES = 4
 """The first edition that can download from the sources added after release 0.5.0, such as Bioconda and Debian."""
 
@@ -89,9 +93,9 @@ class NativeJob:
         locked = _add_texlive(locked) if needs.has_latex or locked.has_latex else locked
         for line in locked.warnings:
             note(ImportantNote(line))
-        if not self._request.is_uploaded:  # for an upload, this process does not have the user's environment
-            for line in list_shell_differences(shell_text, self._request.environment):
-                note(line)
+        differences = tuple(self._list_differences(needs, shell_text, locked))
+        for line in differences:
+            note(line)
         require_consent(self._request, locked)
         imported = {path: content for read in needs.helpers for path, content in read.sources.files.items()}
         files = (*locked.files, *(RunFile(*file) for file in imported.items() if file[0] not in self._files))
@@ -106,7 +110,7 @@ class NativeJob:
             named=locked.named,
             summary=locked.summary,
             private=locked.private,
-            warnings=locked.warnings,
+            warnings=(*locked.warnings, *differences),
             lookups=locked.lookups,
             spare=locked.spare,
             unchecked_imports=tuple(sorted(list_sure_modules(needs.steps))) if locked.is_exact else (),
@@ -131,6 +135,14 @@ class NativeJob:
         if self._steps[0].kind == "function":  # oldest edition, so an earlier release's map can still resume
             return packings[-1].finish()
         return packings[0]._replace(older=tuple(packings[1:]))
+
+    def _list_differences(self, needs: JobNeeds, shell_text: str, locked: LockedPackages) -> Iterator[str]:
+        """Yield warnings about settings of the user's shell and R that the job does not have."""
+        if self._request.is_uploaded:  # this process does not have the user's environment
+            return
+        yield from list_shell_differences(shell_text, self._request.environment)
+        if needs.folder and R_BASE in locked.versions and any(language.name == "R" for language in needs.code):
+            yield from warn_of_own_settings(needs.folder, self._request.environment)
 
     def _has_latex(self) -> bool:
         request = self._request
@@ -196,6 +208,7 @@ class NativeJob:
         programs |= LATEX_HELPERS if self._has_latex() else set()
         imported = {one.name for step in self._steps if step.read for one in step.read.foreign}
         programs |= set() if imported.isdisjoint(_COMPILING_MODULES) else {"gcc"}
+        programs |= {"gcc"} if _CONDA_HEADERS.search(shell_text) else set()
         own_package = find_built_package(self._steps, self._request.arguments, shell_text)
         programs |= {"gcc"} if own_package and own_package.is_compiled else set()
         if not COMPILER_PROGRAMS.isdisjoint(programs):

@@ -31,6 +31,7 @@ from quorate.environments.projects.project import normalised
 from quorate.errors import BadScript, UnsentFiles
 from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import JobFolders, name_of
+from quorate.files.user_notes import ReaderNote
 from quorate.model.runs.workspace import FILES_MAX
 from quorate.scripts.excluded_files import Sieve
 from quorate.scripts.file_consent import OPTIONS_MAX, missed_modules_error
@@ -262,7 +263,9 @@ class RunRecord:
         if lacked := self._list_lacked_packages():
             yield f"the script looked for {some(lacked)}, which your environment has but the job did not; {fix}"
         elif absent and "listing" in self._of("sought_packages"):
-            yield f"the script searched all installed packages, and the job lacked your {some(absent, 3)}; {fix}"
+            message = "the script searched all installed packages, and the job lacked"
+            public = f"{message} {len(absent):,} of the author's"  # their names may be private
+            yield ReaderNote(f"{message} your {some(absent, 3)}; {fix}", public)
 
     def _list_machine_notes(self, in_python: bool) -> Iterator[str]:
         if unsent := [name for name in self._of("variables") if name in os.environ]:

@@ -1,9 +1,9 @@
 """Records which files a command reads. This runs in the supervisor, the process that starts and watches the jail.
 
 inotify reports reads, even by static programs. The determinism shim (`determinism/c/observations.c`) adds entries with
-a letter: P for a path that was tested, U for a file updated in place, C for a process that started, X for one whose
-program did not start, Z for one that failed, and F for a failed system(3). Another back end could fill the same
-`Observation` with a tracer.
+a letter: P for a path that was tested, U for a file updated in place, M for a missing path, V for a variable that is
+not set, C for a process that started, X for one whose program did not start, Z for one that failed, and F for a failed
+system(3). Another back end could fill the same `Observation` with a tracer.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ from quorate.execute.sandbox.command import JailCommand
 from quorate.execute.sandbox.result_files import find_inputs
 
 FAILURES_MAX = 100
+LOOKUPS_MAX = 20_000
 _ACCESS, _MODIFY, _CLOSE_NOWRITE, _DELETE_SELF, _OVERFLOW, _ONE_SHOT = 0x1, 0x2, 0x10, 0x400, 0x4000, 0x8000_0000
 _EVENT = struct.Struct("iIII")
 """`struct inotify_event`. Its size is fixed here, because events about a watched file itself carry no name."""
@@ -76,7 +77,7 @@ class Observer:
     def finish(self) -> Observation:
         """Return the observation. Call this after all processes have ended, and before their files are read."""
         self.poll()
-        texts: dict[bytes, set[str]] = {b"P": set(), b"U": set(), b"X": set()}
+        texts: dict[bytes, set[str]] = {kind: set() for kind in (b"P", b"U", b"M", b"V", b"X")}
         commands: dict[str, str] = {}
         failed: dict[FailedCommand, None] = {}
         for kind, text in _read_entries():
@@ -88,7 +89,14 @@ class Observer:
             elif len(failed) < FAILURES_MAX and (failure := _describe_failure(kind, text, commands, texts[b"X"])):
                 failed[failure] = None
         read = self._read.union(self._find_moved())
-        return Observation(tuple(sorted(read)), tuple(sorted(texts[b"P"])), tuple(sorted(texts[b"U"])), tuple(failed))
+        return Observation(
+            read=tuple(sorted(read)),
+            touched=tuple(sorted(texts[b"P"])),
+            updated=tuple(sorted(texts[b"U"])),
+            failed=tuple(failed),
+            missing=tuple(sorted(texts[b"M"] - texts[b"P"])[:LOOKUPS_MAX]),
+            unset=tuple(sorted(texts[b"V"])[:LOOKUPS_MAX]),
+        )
 
     def _find_moved(self) -> Iterator[str]:
         """Yield the inputs that were renamed to a result without being read."""

@@ -5,7 +5,8 @@ import os
 
 from . import append, part, working_folder
 
-LOCAL_PROGRAMS = "/usr/local/bin"
+CONDA_PREFIX = "/usr/local"
+LOCAL_PROGRAMS = f"{CONDA_PREFIX}/bin"
 WRAPPERS = "/tmp/.programs"
 TEMPORARY = "/tmp/.temporary"
 """Like all of `/tmp/.*`, it stays out of the record and the result."""
@@ -31,8 +32,8 @@ exec /usr/local/bin/quarto "$@"
 ACTIVATION = "/usr/local/etc/conda/activate.d"
 NOT_ACTIVATED = ("activate-r-base.sh", "activate-which.sh", "libglib_activate.sh", "libxml2-split_activate.sh")
 """Every R job has these scripts, and none needs them. The first one starts R to look for Java."""
-NOT_TAKEN = ("PWD", "OLDPWD", "SHLVL", "_", "CONDA_PREFIX", "_CONDA_PYTHON_SYSCONFIGDATA_NAME")
-"""With CONDA_PREFIX, tools would try to install into the job. Old compilers set the last one for their own Python."""
+NOT_TAKEN = ("PWD", "OLDPWD", "SHLVL", "_", "_CONDA_PYTHON_SYSCONFIGDATA_NAME")
+"""Old compilers set the last one for their own Python."""
 ACTIVATE = 'for script; do . "$script"; done < /dev/null > /dev/null 2>&1; env -0'
 RENDER = "rmarkdown::render(Sys.getenv('_JOB_DOCUMENT'), quiet = TRUE)"
 NOT_FOUND = 127
@@ -63,12 +64,14 @@ def prepare(file_times: "dict[str, int] | None", has_commands: bool) -> None:
 
 def _activate() -> None:
     """Take the variables that `conda activate` would set. The user's own variables win."""
+    if os.path.isdir(LOCAL_PROGRAMS):
+        os.environ.setdefault("CONDA_PREFIX", CONDA_PREFIX)
     names = os.listdir(ACTIVATION) if os.path.isdir(ACTIVATION) else ()
     scripts = [f"{ACTIVATION}/{name}" for name in sorted(names) if name.endswith(".sh") and name not in NOT_ACTIVATED]
     if not scripts:
         return
     reader, writer = os.pipe()
-    variables = {"PATH": os.environ["PATH"], "HOME": "/tmp", "CONDA_PREFIX": "/usr/local"}
+    variables = {"PATH": os.environ["PATH"], "HOME": "/tmp", "CONDA_PREFIX": CONDA_PREFIX}
     words = ["bash", "-c", ACTIVATE, "activate", *scripts]
     child = os.posix_spawn("/usr/bin/bash", words, variables, file_actions=[(os.POSIX_SPAWN_DUP2, writer, 1)])
     os.close(writer)

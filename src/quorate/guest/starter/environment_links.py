@@ -41,6 +41,9 @@ def prepare(facts_file: str) -> None:
         for name in sorted(os.listdir(folder)):
             with suppress(FileExistsError):
                 os.symlink(f"{folder}/{name}", f"{PREFIX}/bin/{name}")
+    for name in ("include", "lib", "share"):  # after `conda activate`, $CONDA_PREFIX must still lead to these
+        if os.path.isdir(f"/usr/local/{name}"):
+            os.symlink(f"/usr/local/{name}", f"{PREFIX}/{name}")
     for folder in facts["links"]:
         with suppress(OSError):  # the user has sent that folder, or it is read-only
             _link(os.path.normpath(os.path.join(FOLDER, os.path.expanduser(folder))))

@@ -1,6 +1,7 @@
 """Sets up each Python of a native run, whichever version it has."""
 
 import os
+import posix
 import sys
 
 from . import DATA, PACKAGES, open_imports, part
@@ -12,6 +13,20 @@ if TYPE_CHECKING:
 SYSTEM_FILES = "/tmp/.system_files"
 """It exists if the job has files that belong below /usr."""
 ENVIRONMENT_TOOLS = "/tmp/.environment/tools.py"
+UNSET_VARIABLE = b"/dev/job/unset/"
+"""The shim takes a test of this path, followed by a name, as a message; see its `journal.c`."""
+
+
+class _Variables(dict):  # type: ignore[type-arg]
+    """Holds the entries of `os.environ`, and tells the shim each name that anybody has looked up in vain.
+
+    These names stay out of the record, on which providers vote: a library's lookups may depend on its threads.
+    """
+
+    def __missing__(self, name: bytes) -> bytes:
+        if b"\0" not in name:
+            posix.access(UNSET_VARIABLE + name, os.F_OK)
+        raise KeyError(name)
 
 
 def prepare() -> None:
@@ -26,6 +41,8 @@ def prepare() -> None:
     # The shim knows the layout of a built-in function only for objects with the usual head of 16 bytes.
     if hasattr(sys, "audit") and object.__basicsize__ == 16 and type(id) is type(len):
         sys.audit("job.id", id)
+    variables = _Variables(vars(os.environ)["_data"])
+    vars(os.environ)["_data"] = vars(os.environb)["_data"] = variables
     if os.path.isdir(DATA):
         part("data_links").begin()
     if f"{__package__}.system_files" not in sys.modules and os.path.exists(SYSTEM_FILES):

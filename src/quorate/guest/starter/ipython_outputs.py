@@ -1,6 +1,7 @@
 """Collects the outputs of a notebook's cells, as Jupyter does from the messages of a kernel."""
 
 import binascii
+import itertools
 import json
 import numbers
 import re
@@ -9,6 +10,10 @@ from typing import Any
 
 _ADDRESS = re.compile(r" at 0x[0-9a-f]+(?=>)")
 """Providers need not agree on it."""
+_ELEMENT_ID = re.compile(r"""(?<![\w-])id=["'][^"'<>]*?(?<!\d)(\d{14})(?!\d)""")
+_LONG_NUMBER = re.compile(r"(?<![\d.])\d{14}(?!\d)")
+_OBJECT_ADDRESSES = range(0x180000000000, 0x400000000000)
+"""The shim keeps the heap and all mappings there; see its `memory.c`."""
 _STORED_AS_LINES = ("text/", "image/svg+xml", "application/javascript")
 
 
@@ -24,6 +29,9 @@ _areas = [_Area()]
 """The last one gets the outputs."""
 displays: "dict[str, list[Any]]" = {}
 """The outputs that a later call may update, by their display id."""
+_serial_numbers = itertools.count(1)
+_renumbered: "dict[str, str]" = {}
+"""The number that replaces each address which an HTML element has had in its id."""
 
 
 class CellStream:
@@ -96,7 +104,21 @@ def content_of(data: Any, metadata: Any) -> "dict[str, Any]":
     forms = as_json(data)
     if isinstance(forms.get("text/plain"), str):
         forms["text/plain"] = _ADDRESS.sub("", forms["text/plain"])
+    for media in ("text/html", "application/javascript"):
+        if isinstance(forms.get(media), str):
+            forms[media] = _renumber_elements(forms[media])
     return {"data": forms, "metadata": as_json(metadata or {})}
+
+
+def _renumber_elements(text: str) -> str:
+    """Replace each `id()` that names an HTML element by a serial number, also in the styles and scripts that use it.
+
+    Addresses move with each file that a run sees, even an unread one. A reader has fewer files than the author.
+    """
+    for address in dict.fromkeys(_ELEMENT_ID.findall(text)):
+        if int(address) in _OBJECT_ADDRESSES:
+            _renumbered[address] = f"{next(_serial_numbers):014}"
+    return _LONG_NUMBER.sub(lambda found: _renumbered.get(found[0], found[0]), text) if _renumbered else text
 
 
 def as_json(value: Any) -> Any:

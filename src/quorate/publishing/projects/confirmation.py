@@ -44,7 +44,7 @@ from quorate.publishing.projects.project_results import ProjectRun
 from quorate.publishing.projects.step_results import StepInputs, StepRun
 from quorate.publishing.recipe_runs import RecipeRun, draft_run
 
-_ADDRESS = re.compile(rb"0x[0-9a-f]{6,16}")  # a printed memory address
+_ADDRESS = re.compile(rb"0x[0-9a-f]{6,16}|(?<![\d.])[2-7]\d{13}(?![\d.])")  # a printed memory address, or an id()
 
 
 class Mismatch(NamedTuple):

@@ -70,6 +70,7 @@ from quorate.publishing.projects.array_checks import list_warnings
 from quorate.publishing.projects.author_results import compare_results, report_differences
 from quorate.publishing.projects.bundle_contents import BundleContents
 from quorate.publishing.projects.confirmation import Mismatch, StepChecker, Verdict
+from quorate.publishing.projects.missed_lookups import list_missed_lookups
 from quorate.publishing.projects.probes import assume_absent, list_old_results
 from quorate.publishing.projects.project_results import ProjectRun, save_results
 from quorate.publishing.projects.project_runs import Project, ProjectChoices, open_project
@@ -191,7 +192,8 @@ class ProjectBundleMaker(BundleMaker):
         self._salts = contents.salts
         earlier = {*verdict.earlier_results, *_find_earlier_results(project, run), *_list_old_outputs(candidate.tree)}
         remarks, plain_differences = self._compare_with_author(project, run, contents)
-        warnings = [*remarks, *_list_reader_warnings(run)]
+        has_private_data = bool(contents.private or self._consent.private_names)
+        warnings = [*remarks, *_list_reader_warnings(run, has_private_data=has_private_data)]
         steps = contents.list_steps()
         report = RunReport(
             failed=tuple(_list_failures(run, is_private=contents.log is None))[: layout.FAILED_PROCESSES_MAX],
@@ -430,10 +432,12 @@ def _make_placeholders(view: JobTree, paths: Collection[str], sized: Collection[
     return {path: bytes(sizes.get(path, 0) if is_small else 0) for path in paths}
 
 
-def _list_reader_warnings(run: ProjectRun) -> list[str]:
+def _list_reader_warnings(run: ProjectRun, *, has_private_data: bool) -> list[str]:
     """Return what readers are told about the run. To add to that, let `RunRecord.notes` return a ReaderNote."""
     notes = RunRecord(run.draft.origin, run.ran.elements).notes()
+    notes += run.usual.lanes.packing.warnings if run.usual.lanes else ()
     shared = [note.public for note in notes if isinstance(note, ReaderNote)]
+    shared += list_missed_lookups(run, has_private_data=has_private_data)
     return [*shared, *RunRecord(None, run.ran.elements).compiler_warnings(), *list_warnings(run.steps)]
 
 

@@ -35,7 +35,8 @@ class StepResult(msgspec.Struct, frozen=True):
 
     `key` is a digest of everything except the user's files. For those, `read` has a digest of content and time, and
     `tested` the size and time. `visible` has all paths that the step could see, and `used` the directories it needed. A
-    path that appears or disappears matters if it is in `created`, or matches `listings` or `sought`.
+    path that appears or disappears matters if it is in `created`, or matches `listings` or `sought`. `missing` and
+    `unset` are the absolute paths and the variables that any process of the step has looked for in vain.
     """
 
     key: bytes
@@ -48,6 +49,8 @@ class StepResult(msgspec.Struct, frozen=True):
     listings: tuple[str, ...]
     sought: tuple[str, ...]
     failed: tuple[FailedCommand, ...]
+    missing: tuple[str, ...] = ()
+    unset: tuple[str, ...] = ()
 
     def list_matches(self, paths: Collection[str]) -> list[str]:
         """Return the paths that match a directory listing or glob of the step."""
@@ -138,6 +141,8 @@ class StepInputs:
             listings=tuple(listings),
             sought=("**",) if is_cut else tuple(sought),
             failed=seen.failed if seen else (),
+            missing=seen.missing if seen else (),
+            unset=seen.unset if seen else (),
         )
 
     def is_unchanged(self, earlier: StepResult) -> bool:

@@ -58,6 +58,8 @@ int open_file(int folder, const char *path, int flags, mode_t mode, void *caller
         record(is_replaced ? 'W' : 'R', folder, path, caller);
     if (flags & O_CREAT && file == -ENOENT)
         record_missing_folder(folder, path, caller);
+    else if (file == -ENOENT)
+        observe_missing_path(path);
     bool is_written = (flags & O_ACCMODE) != O_RDONLY;
     if (file >= 0 && (is_made || flags & (O_DIRECTORY | O_PATH)))
         observe_path('P', folder, path);

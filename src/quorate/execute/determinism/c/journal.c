@@ -22,6 +22,8 @@
 #define JOURNAL "/tmp/.journal"
 /* A Python without audit events asks for this path in place of raising `job.script`. */
 #define SCRIPT_BEGINS "/dev/job/script"
+/* Python keeps its own copy of the environment. The starter asks for this path, followed by each name that it lacks. */
+#define UNSET_VARIABLE "/dev/job/unset/"
 /* R sets this variable during calls that need no content of files, or that record their own patterns. */
 #define ONLY_LOOKS "_JOB_ONLY_LOOKS"
 /* A search of PATH gets this far only if no earlier directory has the program. */
@@ -106,6 +108,7 @@ long record_if_missing(long result, int folder, const char *path, void *caller) 
     if (result == -ENOENT) {
         record('S', folder, path, caller);
         record_search_for_program(path);
+        observe_missing_path(path);
     } else if (!result) {
         observe_path('P', folder, path);
     }
@@ -222,6 +225,10 @@ EXPORT int getaddrinfo(const char *host, const char *service, const struct addri
 EXPORT int access(const char *path, int mode) {
     if (path && !strcmp(path, SCRIPT_BEGINS))
         is_main_process = true;
+    if (path && !strncmp(path, UNSET_VARIABLE, strlen(UNSET_VARIABLE))) {
+        observe_unset_variable(path + strlen(UNSET_VARIABLE));
+        return with_errno(-ENOENT);
+    }
     return record_if_missing(check_access(AT_FDCWD, path, mode), AT_FDCWD, path, CALLER);
 }
 
@@ -266,6 +273,8 @@ static DIR *pinned_opendir(const char *path) {
     record('L', AT_FDCWD, path, CALLER);
     observe_path('P', AT_FDCWD, path);
     int file = with_errno(KERNEL(openat, AT_FDCWD, path, O_RDONLY | O_NONBLOCK | O_DIRECTORY | O_CLOEXEC));
+    if (file < 0 && errno == ENOENT)
+        observe_missing_path(path);
     DIR *folder = file < 0 ? NULL : NEXT(fdopendir)(file);
     if (file >= 0 && !folder)
         KERNEL(close, file);

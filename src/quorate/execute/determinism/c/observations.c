@@ -3,6 +3,8 @@
 
      P  a path that exists and was tested, entered, listed or created
      U  a file that was opened for an update, which keeps its content
+     M  an absolute path that was tested or opened, and does not exist
+     V  the name of an environment variable that was looked up, and is not set
      C  the id and the command line of a process that has started
      X  the id of a process that could not start a program
      Z  the exit code and the id of a process that has failed, and the name of its parent
@@ -16,6 +18,9 @@
 /* This process moves and examines all files before and after the steps. */
 #define STARTER_PROCESS 2
 #define COMMAND_BYTES 512
+
+/* Imports and compilers search these directories all the time, and the rest describe the machine. */
+static const char *const SEARCHED_FOLDERS[] = {"/usr/lib", "/usr/local/lib", "/proc/", "/sys/", "/dev/", "/tmp/.", NULL};
 
 static bool is_observed(void) {
     static bool is_known, is_unobserved;
@@ -36,6 +41,45 @@ __attribute__((noinline)) static void append_path(char kind, int folder, const c
 void observe_path(char kind, int folder, const char *path) {
     if (path && *path && strncmp(path, "/usr/", 5) && is_observed())
         append_path(kind, folder, path);
+}
+
+/* A loop may miss the same thing millions of times. If two texts share a slot, they are merely written again. */
+static void observe_once(char kind, const char *text) {
+    static _Atomic uint64_t written[256];
+    uint64_t hash = kind;
+    for (const char *letter = text; *letter; letter++)
+        hash = hash * 1000003 + *letter;
+    _Atomic uint64_t *slot = &written[hash % COUNT(written)];
+    if (*slot != hash && is_observed()) {
+        *slot = hash;
+        append_to(OBSERVATIONS, kind, text);
+    }
+}
+
+void observe_missing_path(const char *path) {
+    if (path && *path == '/' && !starts_with_any(path, SEARCHED_FOLDERS))
+        observe_once('M', path);
+}
+
+void observe_unset_variable(const char *name) {
+    observe_once('V', name);
+}
+
+/* Allocators call this before NEXT could work, because that allocates. So it searches the environment itself. */
+EXPORT char *getenv(const char *name) {
+    size_t length = strlen(name);
+    if (!length || !environ)
+        return NULL;
+    for (char **entry = environ; *entry; entry++)
+        if (**entry == *name && !strncmp(*entry, name, length) && (*entry)[length] == '=')
+            return *entry + length + 1;
+    observe_unset_variable(name);
+    return NULL;
+}
+
+/* No program of a job gains privileges, so the two functions are the same. */
+EXPORT char *secure_getenv(const char *name) {
+    return getenv(name);
 }
 
 void observe_failed_start(void) {

@@ -196,6 +196,8 @@ void record_connection(int port, void *caller);
 
 /* observations.c. A `command` is that of system(3). */
 void observe_path(char kind, int folder, const char *path);
+void observe_missing_path(const char *path);
+void observe_unset_variable(const char *name);
 void observe_failed_start(void);
 void observe_exit(int status, pid_t process, const char *command);
 

@@ -25,7 +25,13 @@ from quorate.scripts.languages.r.records import CRAN_LABELS, VERSION, locate_rec
 TIMEOUT_S = 20
 _REUSE_S = 600
 _LIBRARY_VARIABLES = ("R_LIBS", "R_LIBS_USER", "R_LIBS_SITE")
-_QUESTION = "writeLines(c(as.character(getRversion()), .libPaths()), commandArgs(TRUE), useBytes = TRUE)"
+ENGLISH_ORDER = ["a", "A", "a_c", "a1", "ab", "b", "B"]
+"""A sample of words, in the order in which the R of a job sorts them."""
+_ORDER_MARK = "order "
+_QUESTION = (
+    f"order <- paste0('{_ORDER_MARK}', paste(sort(c({', '.join(map(repr, ENGLISH_ORDER))})), collapse = ' ')); "
+    "writeLines(c(as.character(getRversion()), .libPaths(), order), commandArgs(TRUE), useBytes = TRUE)"
+)
 _FIX = "see that `Rscript -e 1` ends without an error, or take it off PATH"
 
 
@@ -39,14 +45,12 @@ class Library(NamedTuple):
 
 def read_library(project: Path) -> Library | None:
     """Return the library of the user's R, or None if they have none. Raises a UserError if R does not answer."""
-    program = shutil.which("Rscript")
-    if program is None:
-        return None
-    command = (os.path.abspath(program), *(() if _has_own_profile(project) else ("--no-init-file",)))
-    lines, cause = _ask_r(command, _list_variables(), int(monotonic() // _REUSE_S))
+    lines, cause = _ask_own_r(project)
     if cause:
         raise MissingPackage(f"your Rscript {cause}", fix=_FIX)
-    r_version, *folders = lines
+    if not lines:
+        return None
+    r_version, *folders = (line for line in lines if not line.startswith(_ORDER_MARK))
     found: dict[str, Path] = {}
     for folder in reversed(folders):  # R takes a package from the first library that has it
         with suppress(OSError):
@@ -55,6 +59,21 @@ def read_library(project: Path) -> Library | None:
     release = described.get("BiocVersion", {}).get("Version", "")
     packages = {name: _locate(name, fields, release) for name, fields in described.items() if fields}
     return Library(r_version, packages, {name: found[name] for name in found if name not in packages})
+
+
+def ask_sort_order(project: Path) -> list[str]:
+    """Return the words of ENGLISH_ORDER as the user's R sorts them, or none if there is no R that answers."""
+    lines, _ = _ask_own_r(project)
+    return next((line.split()[1:] for line in lines if line.startswith(_ORDER_MARK)), [])
+
+
+def _ask_own_r(project: Path) -> tuple[list[str], str]:
+    """Return what `_ask_r` returns for the `Rscript` on PATH, or neither lines nor a cause if there is none."""
+    program = shutil.which("Rscript")
+    if program is None:
+        return [], ""
+    command = (os.path.abspath(program), *(() if _has_own_profile(project) else ("--no-init-file",)))
+    return _ask_r(command, _list_variables(), int(monotonic() // _REUSE_S))
 
 
 def _has_own_profile(project: Path) -> bool:
@@ -76,7 +95,7 @@ def _list_variables() -> tuple[tuple[str, str], ...]:
 
 @lru_cache(maxsize=1)
 def _ask_r(command: tuple[str, ...], variables: tuple[tuple[str, str], ...], period: int) -> tuple[list[str], str]:
-    """Return R's version and library paths, or the cause of the failure.
+    """Return R's version, library paths and sort order, or the cause of the failure.
 
     The result is cached per `period`, because one command locks several times. R writes it to a file, because a profile
     may print anything.

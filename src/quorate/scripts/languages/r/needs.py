@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -24,7 +22,6 @@ from quorate.scripts.languages.r.known_packages import CONDA_PACKAGES, PACKAGE_N
 from quorate.scripts.languages.r.library import Library, read_library
 from quorate.scripts.languages.r.library_versions import OWN_LIBRARY, LibraryPins
 from quorate.scripts.languages.r.usage import RUsage, Use
-from quorate.scripts.user_locale import find_user_locale
 
 _RECOMMENDED = {
     *("KernSmooth", "MASS", "Matrix", "boot", "class", "cluster", "codetools", "foreign", "lattice", "mgcv", "nlme"),
@@ -41,7 +38,6 @@ class RNeeds(InterpreterNeeds):
     def __init__(self, code: Mapping[str, bytes], project: CondaProject, options: VersionOptions) -> None:
         super().__init__("R", R_BASE, is_in_environment=project.names_any([CONDA_PACKAGES]))
         self._options = options
-        self._has_project = project.folder is not None
         self._usage = RUsage(code)
         self._has_r_step = any(path.lower().endswith(_STEP_SUFFIXES) for path in project.step_paths & code.keys())
         paths = project.language_files.get("R", ())
@@ -173,13 +169,11 @@ class RNeeds(InterpreterNeeds):
         return self._library.warn(versions) if self._library else ()
 
     def warn_of_lock(self, versions: Mapping[str, str], requirements: Sequence[Requirement]) -> Iterator[str]:
-        """Yield warnings about packages that come from another source than requested, and about local R settings."""
+        """Yield warnings about packages that come from another source than requested."""
         for name, spec in self.sources.items():
             if spec.reference and not spec.version and name in versions:
                 message = f"the code would install {spec.package} from {ORIGIN_TITLES[spec.origin]}"
                 yield VersionNote(f"{message}, but the job has {versions[name]} from conda-forge")
-        if self._has_project:
-            yield from warn_of_own_settings()
 
 
 def _is_pinned(requirements: Sequence[Requirement]) -> bool:
@@ -215,17 +209,3 @@ def _mark_user_named(one: Requirement) -> Requirement:
     return (
         one if one.name == R_BASE else replace(one, if_missing=f"conda-forge does not have the R package {one.label}")
     )
-
-
-def warn_of_own_settings() -> Iterator[str]:
-    """Yield a warning for each setting that the user's R takes from outside the project."""
-    for name in (".Rprofile", ".Renviron"):
-        home_file = os.path.expanduser(f"~/{name}")
-        # R ignores the file in the home directory if the working directory has one.
-        if os.path.isfile(home_file) and os.path.getsize(home_file) and not os.path.exists(name):
-            yield f"the job does not read your ~/{name}; if the analysis depends on it, give the project a {name}"
-    for category in ("LC_TIME", "LC_COLLATE"):
-        locale = find_user_locale(category)
-        if not re.match(r"(C|POSIX|en)(?![A-Za-z])", locale):
-            yield f"the job's R names months and sorts text as in English, unlike your locale {locale[:40]}"
-            break

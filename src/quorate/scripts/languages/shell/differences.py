@@ -12,9 +12,12 @@ import shutil
 from collections.abc import Collection, Iterator
 
 from quorate.files.file_formatting import some
+from quorate.files.user_notes import ReaderNote
 from quorate.scripts.user_locale import find_user_locale
 
-_SHELL_VARIABLES = frozenset(("HOME", "PATH", "PWD", "OLDPWD", "SHELL", "SHLVL", "TMPDIR", "TZ", "LANG", "LC_ALL", "_"))
+_SHELL_VARIABLES = frozenset(
+    ("HOME", "PATH", "PWD", "OLDPWD", "SHELL", "SHLVL", "TMPDIR", "TZ", "LANG", "LC_ALL", "_", "CONDA_PREFIX")
+)
 """Variables that the job or its shell sets itself."""
 _COMMENT = r"(?m)(^|\s)#.*$"
 _USE = r"(?<!\\)\$[{(]?([A-Za-z_]\w*)"  # a reference to a variable
@@ -32,7 +35,9 @@ def list_shell_differences(text: str, sent_variables: Collection[str]) -> Iterat
     code = re.sub(_COMMENT, "", text)
     used = set(re.findall(_USE, code)) - set(re.findall(_ASSIGNMENT, code)) - _SHELL_VARIABLES
     if unsent := sorted(name for name in used if name in os.environ and name not in sent_variables):
-        yield f"the script uses the variable {some(unsent)}, which is set here only; --env {unsent[0]} sends it"
+        message = f"the script uses the variable {some(unsent)}"
+        public = f"{message}, which the author's machine has but the job did not"
+        yield ReaderNote(f"{message}, which is set here only; --env {unsent[0]} sends it", public)
     if re.search(_UNSORTED_FIND, code):
         yield "a job lists directories by name, and your disk in an order of its own; `| sort` makes both alike"
     if programs := sorted(filter(shutil.which, set(re.findall(_TESTS_PROGRAM, code)))):
@@ -47,4 +52,5 @@ def list_shell_differences(text: str, sent_variables: Collection[str]) -> Iterat
     collation = find_user_locale("LC_COLLATE")
     is_chosen = re.search(r"\bLC_(ALL|COLLATE)=(C|POSIX)\b", code)
     if not re.match(r"(C|POSIX)\b", collation) and not is_chosen and re.search(_COLLATES, code):
-        yield f"a job sorts capital letters first, unlike your locale {collation[:40]}; LC_ALL=C makes both alike"
+        text = f"a job sorts capital letters first, unlike your locale {collation[:40]}; LC_ALL=C makes both alike"
+        yield ReaderNote(text, "the job's shell tools sort capital letters first, unlike those of the author")

@@ -1,0 +1,62 @@
+"""Authors and readers learn what a run looked for in vain, if the author's machine has it."""
+
+import pytest
+from tests.support.programs.projects import open_author, read_bundle
+from tests.support.programs.scripts import write
+
+from quorate.files.user_cache import cache_folder
+
+pytestmark = pytest.mark.slow
+
+LOOKUPS = """
+import ctypes, os, shutil
+ctypes.CDLL(None).getenv(b"STUDY_DRAWS")
+ctypes.CDLL(None).getenv(b"STUDY_SENT")
+ctypes.CDLL(None).getenv(b"STUDY_ABSENT")
+eval("os.getenv('STUDY_MODE')", {"os": os, "__file__": "/usr/lib/library.py"})
+shutil.get_terminal_size()
+for name in (b"~/.study.ini", b"~/.absent.ini", b"~/.cache"):
+    ctypes.CDLL(None).access(os.path.expanduser(name), 0)
+print("done")
+"""
+
+
+@pytest.fixture
+def author(capfd, monkeypatch, tmp_path):
+    with open_author(capfd, monkeypatch, tmp_path) as opened:
+        for name in ("STUDY_DRAWS", "STUDY_MODE", "STUDY_UNUSED"):
+            monkeypatch.setenv(name, "confidential")
+        yield opened
+
+
+def read_warnings(author):
+    done = author.ask_reader("verify")
+    return " ".join((done.out + done.err).split())
+
+
+def test_variables_and_paths_that_only_the_author_has_are_named_without_values(author, monkeypatch, tmp_path):
+    monkeypatch.setenv("COLUMNS", "100")
+    monkeypatch.setenv("STUDY_SENT", "1")
+    monkeypatch.setenv("XDG_CACHE_HOME", str(cache_folder().parent))  # the runtime must not move with HOME
+    monkeypatch.setenv("HOME", str(tmp_path / "home"))
+    write({"a.py": LOOKUPS, "../home/.study.ini": "", "../home/.cache/entry": ""})
+
+    told = " ".join(author.publish("--env STUDY_SENT a.py").err.split())
+
+    for text in (told, read_warnings(author)):
+        assert "looked for the variable STUDY_DRAWS, STUDY_MODE, which" in text
+        assert "~/.study.ini, which" in text
+        assert "~/.cache" not in text
+        assert "confidential" not in text
+    assert not any(b"confidential" in content for content in read_bundle().values())
+    author.require_same_rerun()
+
+
+def test_readers_get_only_a_count_if_a_name_may_come_from_withheld_data(author):
+    write({"a.py": "import ctypes\nctypes.CDLL(None).getenv(open('key.txt', 'rb').read())\nprint(7)"})
+    write({"key.txt": "STUDY_MODE"})
+
+    assert "STUDY_MODE" in author.publish("--withhold key.txt --disclose stdout a.py").err
+
+    assert "the run looked for 1 variable, which" in read_warnings(author)
+    assert not any(b"STUDY_MODE" in content for content in read_bundle().values())
