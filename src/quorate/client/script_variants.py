@@ -3,9 +3,11 @@ startup code. `drafting/runtime_choice.py` chooses one when it is known where th
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from typing import NamedTuple
 
+from quorate.errors import QuorateError
 from quorate.execute.starter_packing import STARTER
 from quorate.files.job_paths import JobFolders
 from quorate.model.program import Program
@@ -57,10 +59,11 @@ class Packing(NamedTuple):
 class ScriptVariant(NamedTuple):
     """One runtime for a script. `pack` may query a package index, and raises if the runtime cannot run the script.
     `probes` are programs that cost nothing to build and are offered by the same providers, so they can be used to count
-    those."""
+    those. Once `pack` has failed, `failure_notes` has the notes that it held back."""
 
     pack: Callable[[], Packing]
     probes: Choices
+    failure_notes: Sequence[str] = ()
 
 
 class ScriptVariants(NamedTuple):
@@ -78,3 +81,13 @@ class ScriptVariants(NamedTuple):
     packing: Packing = Packing(())
     is_chosen: bool = False
     native_loss: str = ""
+
+    @contextmanager
+    def explaining_failure(self) -> Iterator[None]:
+        """Show the held notes of the runtime that has failed, if an error ends the choice. They may explain it."""
+        try:
+            yield
+        except QuorateError:
+            for line in self.native.failure_notes or self.webassembly.failure_notes:
+                self.note(line)
+            raise

@@ -23,6 +23,8 @@ _WHOLE_HISTORY = 1_000_000  # a number of commits that is in effect no limit
 _GIVE_DATE = "pass year, month and day: --as-of 2019-03-01"
 
 NEAREST = Options(nearest_versions=True)
+ACTIVATED = "activated"
+"""The value of `--packages-from` that names the activated environment."""
 
 
 class UnmetPin(MissingPackage):
@@ -38,6 +40,7 @@ class VersionOptions(NamedTuple):
     - `python` (`--python-version`): a minor version of Python.
     - `packages` (`--package`): Python requirements in addition to the project's.
     - `for_service`: if `packages_from` names no Python, try files like .python-version, then Dockerfile or app.yaml.
+    - `takes_environment` (`--packages-from activated`): copy the activated environment, and read no environment file.
     """
 
     as_of: datetime | None = None
@@ -46,6 +49,12 @@ class VersionOptions(NamedTuple):
     python: str = ""
     packages: tuple[str, ...] = ()
     for_service: bool = False
+    takes_environment: bool = False
+
+
+def names_environment(packages_from: str | None) -> bool:
+    """Return whether this value of `--packages-from` means the activated environment. A file of that name wins."""
+    return packages_from == ACTIVATED and not os.path.isfile(ACTIVATED)
 
 
 def version_options(as_of: str, nearest: bool, packages_from: Path | None, folder: Path) -> VersionOptions:

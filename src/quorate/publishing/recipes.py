@@ -15,7 +15,7 @@ from typing import Any, Literal
 import msgspec
 from msgspec.structs import replace
 
-from quorate.environments.version_options import VersionOptions, version_options
+from quorate.environments.version_options import VersionOptions, names_environment, version_options
 from quorate.errors import BadText, InvalidField, UserError
 from quorate.files.file_formatting import printable, quote_words, some
 from quorate.files.project_files import SAVED_COMMAND_FILE
@@ -120,9 +120,10 @@ def _choose_versions(command: SavedCommand) -> VersionOptions:
     if command.python_version and not re.fullmatch(r"\d\.\d\d?", command.python_version):
         message = f"{command.python_version[:40]!r} is not a Python version of the form MAJOR.MINOR"
         raise InvalidField(message, field="python-version", fix="pass a version such as --python-version 3.8")
-    source = None if command.packages_from is None else Path(command.packages_from)
+    takes_environment = names_environment(command.packages_from)
+    source = None if command.packages_from is None or takes_environment else Path(command.packages_from)
     given = version_options(command.as_of, command.nearest_versions, source, Path(command.program).parent)
-    return given._replace(python=command.python_version, packages=command.package)
+    return given._replace(python=command.python_version, packages=command.package, takes_environment=takes_environment)
 
 
 def choose_saved_command(words: Sequence[str]) -> SavedCommand:
@@ -171,7 +172,8 @@ def _find_obstacle(saved: SavedCommand, typed: Mapping[str, Any]) -> str:
     """Return why the saved options cannot be used without asking the user, or an empty string."""
     if missing := list_missing(saved, list(list_permissions(SavedCommand(**typed)))):
         return f"you have not allowed {quote_words(missing[0].words)}"
-    paths = [placed(name)[1] for name in (*saved.file, *saved.dir, *filter(None, [saved.packages_from]))]
+    lists = [saved.packages_from] if saved.packages_from and not names_environment(saved.packages_from) else []
+    paths = [placed(name)[1] for name in (*saved.file, *saved.dir, *lists)]
     absent = [str(path) for path in paths if not path.exists()]
     absent += [name for name in saved.env if "=" not in name and name not in os.environ]
     return f"{some(absent)} is missing" if absent else ""

@@ -215,7 +215,8 @@ class JobOptions(TableOptions):
     python_version: Annotated[str, Parameter(group=WHAT), FOR_SCRIPTS] = ""
     """The Python version, such as 3.8, for a project that specifies none. `python3.8 SCRIPT` means the same."""
     packages_from: Annotated[Path | None, Parameter(group=WHAT), FOR_PACKAGES] = None
-    """Read the packages from this file only, such as environment.yml (default: the project's files)."""
+    """Read the packages from this file only, such as environment.yml (default: the project's files). `activated` takes
+    the activated environment, and sets those files aside."""
     package: Annotated[tuple[str, ...], Parameter(group=WHAT), replace(FOR_PACKAGES, is_before_program=True)] = ()
     """A Python package that the project does not list, such as dipy or dipy==1.9.0. Repeatable."""
     render_to: Annotated[str, Parameter(group=WHAT), replace(FOR_SCRIPTS, is_before_program=True)] = ""

@@ -199,7 +199,7 @@ def refuse_script_options(request: RunRequest) -> None:
         ("octave", request.environment.get(OCTAVE_VARIABLE)),
         ("as-of", request.versions.as_of),
         ("nearest-versions", request.versions.nearest),
-        ("packages-from", request.versions.packages_from),
+        ("packages-from", request.versions.packages_from or request.versions.takes_environment),
         ("package", request.versions.packages),
         ("python-version", request.versions.python),
         ("send-needed", request.needed == "send"),

@@ -76,7 +76,8 @@ class RuntimeChoice:
     async def packing(self) -> Packing:
         """Return the job packed for the runtime and edition that suit the offers. Raises a UserError or a WorldError if
         neither runtime can run the script."""
-        newest = await self._pack_best_runtime()
+        with self._lanes.explaining_failure():
+            newest = await self._pack_best_runtime()
         if not newest.older:
             return newest
         packings = [newest, *newest.older]
@@ -231,7 +232,8 @@ def unchosen_variants(draft: Draft) -> ScriptVariants | None:
 def first_packed(draft: Draft) -> Draft:
     """Pack a new draft at once if its runtime is forced, or if it prefers WebAssembly and can run there."""
     if draft.lanes and draft.lanes.forced_by:
-        return packed_draft(draft, draft.lanes.native.pack())
+        with draft.lanes.explaining_failure():
+            return packed_draft(draft, draft.lanes.native.pack())
     if draft.lanes and not draft.lanes.prefers_native:
         with suppress(UserError):  # it may still run natively
             return packed_draft(draft, draft.lanes.webassembly.pack())
@@ -241,7 +243,10 @@ def first_packed(draft: Draft) -> Draft:
 def in_webassembly(draft: Draft) -> Draft:
     """Pack the draft for a feature that needs WebAssembly. A draft forced to native is unchanged, and fails later."""
     lanes = unchosen_variants(draft)
-    return packed_draft(draft, lanes.webassembly.pack(), is_chosen=True) if lanes and not lanes.forced_by else draft
+    if not lanes or lanes.forced_by:
+        return draft
+    with lanes.explaining_failure():
+        return packed_draft(draft, lanes.webassembly.pack(), is_chosen=True)
 
 
 def packed_draft(draft: Draft, packing: Packing, *, is_chosen: bool = False) -> Draft:

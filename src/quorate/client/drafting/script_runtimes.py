@@ -13,7 +13,7 @@ from quorate.client.drafting.large_inputs import read_pickle_heads
 from quorate.client.script_variants import Choices, Packing, ScriptVariant, ScriptVariants
 from quorate.environments.projects.known_packages import PACKAGE_OF
 from quorate.environments.projects.python_requests import PythonRequest
-from quorate.errors import BadScript, ContradictoryOptions, InvalidField, UserError
+from quorate.errors import BadScript, ContradictoryOptions, InvalidField, QuorateError, UserError
 from quorate.execute.native import host_requirements
 from quorate.execute.native.editions import MAKERS
 from quorate.execute.native.program import NO_WHEELS, native_program
@@ -108,7 +108,9 @@ def prepare_runtimes(
             around = surroundings(replace(request, note=notes.append), pack is native)
         except UserError as error:
             around = error
-        return ScriptVariant(cache(partial(_pack_variant, pack, around, notes, request.note)), probes)
+        failure_notes: list[str] = []
+        packer = partial(_pack_variant, pack, around, notes, failure_notes, request.note)
+        return ScriptVariant(cache(packer), probes, failure_notes)
 
     forced_by = "--runtime native" if request.runtime else "--same-processor" if request.same_processor else ""
     forced_by = forced_by or ("--vote-on" if request.vote_on else find_large_demand(request))
@@ -127,12 +129,13 @@ def prepare_runtimes(
 def native_only_error(request: RunRequest, kind: str) -> BadScript | None:
     """Return the reason why WebAssembly cannot run a job whose first step is of this kind, if there is one."""
     title = COMMAND_TYPES[kind].title if kind in COMMAND_TYPES else ""
+    names_packages = request.versions.packages_from or request.versions.takes_environment
     for field, is_given, what in (
         ("program", title, f"WebAssembly cannot run {title}"),
         ("then", request.then, "a job in WebAssembly has only one step"),
         ("as-of", request.versions.as_of, "the packages of WebAssembly have fixed versions"),
         ("package", request.versions.packages, "the packages of WebAssembly are fixed"),
-        ("packages-from", request.versions.packages_from, "the packages of WebAssembly have fixed versions"),
+        ("packages-from", names_packages, "the packages of WebAssembly have fixed versions"),
     ):
         if is_given:
             return BadScript(what, field=field, fix="use the runtime native")
@@ -143,12 +146,20 @@ def _pack_variant(
     pack: Callable[[JobSurroundings, Callable[[str], None]], Packing],
     around: JobSurroundings | UserError,
     notes: list[str],
+    failure_notes: list[str],
     note: Callable[[str], None],
 ) -> Packing:
-    """Pack the job for one runtime. Progress notes are shown at once; other notes only if this runtime is chosen."""
-    if isinstance(around, UserError):
-        raise around
-    packing = pack(around, lambda line: note(line) if isinstance(line, ProgressNote) else notes.append(line))
+    """Pack the job for one runtime. Progress notes are shown at once; other notes only if this runtime is chosen.
+
+    On a failure, they are copied to `failure_notes`, and not shown yet, because the other runtime may still succeed.
+    """
+    try:
+        if isinstance(around, UserError):
+            raise around
+        packing = pack(around, lambda line: note(line) if isinstance(line, ProgressNote) else notes.append(line))
+    except QuorateError:
+        failure_notes[:] = notes
+        raise
     older = tuple(one._replace(notes=tuple(notes)) for one in packing.older)
     return packing._replace(notes=tuple(notes), older=older)
 

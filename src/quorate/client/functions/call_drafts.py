@@ -148,7 +148,8 @@ class CallDrafts:
         draft = self._build(elements, limits, budget)
         if self.is_native is not None and (lanes := unchosen_variants(draft)):
             lane = lanes.native if self.is_native else lanes.webassembly
-            draft = packed_draft(draft, lane.pack(), is_chosen=True)
+            with lanes.explaining_failure():
+                draft = packed_draft(draft, lane.pack(), is_chosen=True)
         if compute:
             return EmptyDraft(*compute.fit(draft), 0)
         return EmptyDraft(with_machine_limits(pack_for_this_machine(draft)), None, 0)

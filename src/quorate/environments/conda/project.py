@@ -65,6 +65,8 @@ def read_conda_project(folders: Sequence[Path], options: VersionOptions) -> Cond
 
     Raises a UserError if the environment file cannot be read.
     """
+    if options.takes_environment:
+        return CondaProject(folder=next(iter(folders), None))
     if chosen := options.packages_from:
         r_files: tuple[Path, ...] = (chosen,) if is_for_r(chosen) else ()
         is_environment = chosen.suffix.lower() in (".yml", ".yaml") or _is_conda_list(chosen)

@@ -47,7 +47,7 @@ class ProjectFiles:
 
     def __init__(self, folder: Path | None, options: VersionOptions, *, is_closed: bool = False) -> None:
         self._options = options
-        self._start = None if is_closed else folder
+        self._start = None if is_closed or options.takes_environment else folder
         self.folders = project_folders(folder) if folder and not is_closed else []
 
     @cached_property
@@ -129,6 +129,8 @@ class ProjectFiles:
 
     @cached_property
     def _version_files(self) -> list[Path]:
+        if self._options.takes_environment:
+            return []
         if chosen := self._options.packages_from:
             if chosen.name in VERSION_FILES:
                 return [chosen]

@@ -18,7 +18,7 @@ from quorate.environments.conda.needs import CondaLock
 from quorate.environments.conda.requirement import R_BASE
 from quorate.environments.projects.activated_environment import ActivatedEnvironment
 from quorate.environments.projects.known_packages import HEADLESS, PACKAGE_OF
-from quorate.environments.version_options import version_options
+from quorate.environments.version_options import ACTIVATED, version_options
 from quorate.environments.wheels.python_choice import PythonChoice
 from quorate.environments.wheels.summary import describe_python
 from quorate.environments.wheels.uv import minor_of, root_python
@@ -220,7 +220,8 @@ def _has_saved_options(request: RunRequest) -> bool:
     path = saved.packages_from and os.path.abspath(saved.packages_from)
     as_of = options.as_of if saved.as_of == "commit" else version_options(saved.as_of, False, None, Path()).as_of
     stated = (as_of, saved.nearest_versions, saved.python_version, saved.package, path)
-    given = options.packages_from and os.path.abspath(options.packages_from)
+    source = ACTIVATED if options.takes_environment else options.packages_from
+    given = source and os.path.abspath(source)
     return stated == (options.as_of, options.nearest, options.python, tuple(options.packages), given)
 
 

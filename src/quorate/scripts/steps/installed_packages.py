@@ -82,6 +82,8 @@ def find_environment(needs: JobNeeds) -> ActivatedEnvironment | None:
         return environment
     if options.python == PYTHON_2_VERSION or (needs_python(needs) and not environment.imports.python.startswith("3.")):
         return None
+    if options.takes_environment:
+        return environment
     sure = list_sure_modules((*needs.steps, *needs.helpers))
     if any(_list_lacking_modules(environment, sure)) and not imports_from(environment, needs):
         return None  # the user's own run would fail there, so the environment only happens to be activated

@@ -22,8 +22,9 @@ from quorate.environments.projects.activated_environment import ActivatedEnviron
 from quorate.environments.projects.known_packages import LESS_USED
 from quorate.environments.projects.local_pythons import Environment, activated_python, environments
 from quorate.environments.projects.project import normalised
+from quorate.environments.projects.project_files import ProjectFiles
 from quorate.environments.projects.python_requests import PythonRequest
-from quorate.environments.version_options import last_commit_time, suggest_commit_date
+from quorate.environments.version_options import ACTIVATED, UnmetPin, last_commit_time, suggest_commit_date
 from quorate.environments.wheels.catalog import Catalog
 from quorate.environments.wheels.declared_packages import Declarations, DeclaredPackages
 from quorate.environments.wheels.imported_packages import WantedPackages, list_installed_versions
@@ -33,9 +34,10 @@ from quorate.environments.wheels.python_choice import AS_OF, USABLE_SINCE, Pytho
 from quorate.environments.wheels.summary import describe_python
 from quorate.environments.wheels.uv import FoundWheel, Uv, minor_of, root_python
 from quorate.environments.wheels.yanked_files import warn_of_yanked
-from quorate.errors import BadScript, InvalidField, MissingPackage, UserError, WorldError
+from quorate.errors import BadScript, Fix, InvalidField, MissingPackage, Options, UserError, WorldError
+from quorate.files.file_formatting import some
 from quorate.files.newer_syntax import OlderText
-from quorate.files.user_notes import ImportantNote, ProgressNote
+from quorate.files.user_notes import ImportantNote, ProgressNote, VersionNote
 from quorate.model.locks.environment_lock import PYTHON_2_VERSION, PYTHON_VERSIONS
 from quorate.model.runs.workspace import PACKAGES, RunFile
 from quorate.scripts.languages.python.pure_packages import own_metadata
@@ -83,6 +85,8 @@ def lock_packages(needs: JobNeeds, note: Callable[[str], None]) -> LockedPackage
     environment = find_environment(needs)
     if needs.locked:
         return _lock_python(_LockedJob, needs, note, environment)
+    if needs.options.takes_environment:
+        return _lock_activated(needs, note, environment)
     if environment is None:
         return _lock_by_project(needs, note, None)
     if environment.has_this_process and needs.programs is None and not (needs.code or imports_from(environment, needs)):
@@ -92,6 +96,31 @@ def lock_packages(needs: JobNeeds, note: Callable[[str], None]) -> LockedPackage
         locked = _lock_exactly(needs, note, environment)
     except Obstacle as obstacle:
         locked = _lock_nearly(needs, note, environment, obstacle)
+    return _add_origin(locked, needs, environment)
+
+
+def _lock_activated(
+    needs: JobNeeds, note: Callable[[str], None], environment: ActivatedEnvironment | None
+) -> LockedPackages:
+    """Lock exactly the environment, as `--packages-from activated` asks. Raises UnmetPin if that is impossible."""
+    if environment is None:
+        message = "no activated environment applies to this job"
+        fix = "activate one that can run the steps, and use neither --as-of nor a `# /// script` block"
+        raise UnmetPin(message, field="packages-from", fix=fix)
+    try:
+        locked = _lock_exactly(needs, note, environment)
+    except Obstacle as obstacle:
+        message = f'the job cannot have exactly your environment "{environment.name}", because {obstacle.cause}'
+        raise UnmetPin(message, field="packages-from", fix=obstacle.fix or "omit --packages-from") from None
+    if names := some(sorted(map(os.path.relpath, ProjectFiles(needs.folder, needs.options).environment_files()))):
+        text = f'the job has the packages of your environment "{environment.name}", and sets aside {names}'
+        public = f"the job has the packages of the author's environment, and sets aside {names}"
+        locked = locked._replace(warnings=(VersionNote(text, public), *locked.warnings))
+    return _add_origin(locked, needs, environment)
+
+
+def _add_origin(locked: LockedPackages, needs: JobNeeds, environment: ActivatedEnvironment) -> LockedPackages:
+    """Record the environment from which the versions come, and warn of what the job lacks from there."""
     warnings = (*locked.warnings, *warn_of_changed_files(environment, locked), *warn_of_absent(locked, needs))
     return locked._replace(warnings=warnings, environment=environment.compute_digest())
 
@@ -101,7 +130,8 @@ def _lock_exactly(needs: JobNeeds, note: Callable[[str], None], environment: Act
     notes: list[str] = []
 
     def hold(line: str) -> None:
-        (note if isinstance(line, ProgressNote) else notes.append)(line)
+        # A second attempt, from the project's files, has its own notes. With `takes_environment`, there is none.
+        (note if isinstance(line, ProgressNote) or needs.options.takes_environment else notes.append)(line)
 
     require_portable(environment, needs)
     try:
@@ -138,10 +168,30 @@ def _lock_nearly(
         unopened = {name: False for name, is_opened in needs.opened.items() if not is_opened}
         if unopened != needs.opened:  # retry without the packages that a run only tried to use
             return _lock_nearly(needs._replace(opened=unopened), note, environment, obstacle)
-        if error.message != obstacle.cause:
+        if _can_take_environment(needs, note, environment):
+            reason = f'your environment "{environment.name}" has all that the steps import'
+            error.fix = Fix(
+                f"{reason}; to use it in place of the project's files, add ", Options(packages_from=ACTIVATED)
+            )
+        elif error.message != obstacle.cause:
             note(ImportantNote(obstacle.describe(environment)))
         raise
     return locked._replace(warnings=(*warn_of_obstacle(environment, locked, obstacle), *locked.warnings))
+
+
+def _can_take_environment(needs: JobNeeds, note: Callable[[str], None], environment: ActivatedEnvironment) -> bool:
+    """Return whether `--packages-from activated` would work. Try it, because the advice must not fail too."""
+
+    def show_progress(line: str) -> None:
+        if isinstance(line, ProgressNote):
+            note(line)
+
+    options = needs.options._replace(takes_environment=True)
+    try:
+        _lock_exactly(needs._replace(options=options), show_progress, environment)
+    except Obstacle:
+        return False
+    return True
 
 
 def _lock_by_project(

@@ -15,6 +15,7 @@ from quorate.environments.conda.system_packages import COMPILER_PROGRAMS, PACKAG
 from quorate.environments.projects.known_packages import PACKAGE_OF
 from quorate.environments.projects.logins import hide_logins
 from quorate.environments.projects.project import normalised
+from quorate.environments.version_options import ACTIVATED
 from quorate.environments.wheels.declared_packages import Declarations, DeclaredPackages
 from quorate.environments.wheels.imported_packages import WantedPackages
 from quorate.errors import UserError
@@ -54,6 +55,8 @@ def describe_request(needs: JobNeeds, python: str, *, is_exact: bool = False) ->
     paths |= conda.files_of(language.name for language in needs.code)
     paths |= projects.python.python_paths if has_python_2 else set()
     stated: list[object] = [options.as_of and options.as_of.timestamp(), options.nearest, options.python]
+    if options.takes_environment:  # only then, because the digests of existing locks must not change
+        stated.append(ACTIVATED)
     stated.append(sorted(path.read_bytes().replace(b"\r\n", b"\n") for path in paths))
     names = _name_packages(needs.modules) | _name_programs(needs) | ({"TeX Live"} if needs.has_latex else set())
     request = PackageRequest(stated, names, set(), {}, projects.warn_of_unread())

@@ -11,14 +11,18 @@ import pytest
 from tests.support.fakes.listed_channel import record, write_channel
 from tests.support.fakes.loopback_index import loopback_index
 from tests.support.programs.installations import Installation
+from tests.support.programs.native import native_visible
 from tests.support.programs.scripts import write
 
+from quorate.client.drafting.request_to_job import builder_of
+from quorate.client.drafting.runtime_choice import first_packed
 from quorate.client.drafting.unsent_files import RunAgain, send_unsent
 from quorate.client.records.draft_origin import Unsent
 from quorate.environments.projects.activated_environment import find_activated_environment
 from quorate.environments.projects.python_requests import PythonRequest
 from quorate.environments.version_options import UnmetPin, VersionOptions
 from quorate.environments.wheels.catalog import Catalog
+from quorate.errors import MissingPackage
 from quorate.execute.packages.conda import MIRROR_VARIABLE
 from quorate.files.user_notes import VersionNote
 from quorate.model.runs.workspace import RunFile, Workspace
@@ -374,3 +378,36 @@ def test_a_dependency_that_the_locked_run_did_not_open_stays_out(venv):
     lock_project([], opened={"lab": True, "merger": False})
     assert lock_project([]).versions == {"gull": "1", "lab": "1"}
     assert "merger" not in Path("quorate.lock").read_text()
+
+
+def test_pins_that_cannot_be_met_lead_to_the_option_that_takes_the_environment(conda):
+    write({"environment.yml": "dependencies: [python=3.13.2, tern=7.7]", ".python-version": "3.13.2"})
+    with pytest.raises(UnmetPin, match='"thesis" has all that the steps import') as raised:
+        lock()
+    assert raised.value.advice.for_command_line().endswith("add --packages-from activated")
+    locked = lock(options=VersionOptions(takes_environment=True))
+    assert (locked.versions, locked.is_exact) == ({"python": "3.13.1", "tern": "1.0", "libsea": "1.0"}, True)
+    assert "sets aside .python-version, environment.yml" in only_note(locked).public
+
+
+def test_an_environment_that_lacks_an_import_is_neither_advised_nor_taken(venv):
+    write({"fit.py": "import gull, skua", "requirements.txt": "gull==7\nskua"})
+    with pytest.raises(MissingPackage) as raised:
+        lock()
+    assert "activated" not in raised.value.fix
+    with pytest.raises(UnmetPin, match="lacks the module skua"):
+        lock(options=VersionOptions(takes_environment=True))
+
+
+def test_the_option_is_refused_without_an_activated_environment(venv, monkeypatch):
+    monkeypatch.delenv("VIRTUAL_ENV")
+    with pytest.raises(UnmetPin, match="no activated environment"):
+        lock(options=VersionOptions(takes_environment=True))
+
+
+def test_the_notes_of_a_lock_that_fails_are_shown(venv):
+    write({"fit.py": "import gull, skua", "requirements.txt": "gull==7\nskua"})
+    notes = []
+    with native_visible(), pytest.raises(MissingPackage):
+        first_packed(builder_of(RunRequest(program="fit.py", runtime="native", note=notes.append)).build())
+    assert any("does not have exactly your environment" in note for note in notes)
