@@ -139,6 +139,8 @@ def run_steps(
     if options.away:
         with holding_notes(), open_project(request, choices, runner) as project:
             return _run_at_providers(project, options, where, output)
+    if result_options.bundle or not hosted:  # a host's pipe leads to the user, who watches the run
+        runner.live.wait_for_end()
     maker = None
     if result_options.bundle:
         from quorate.publishing.projects.project_bundles import (
@@ -254,6 +256,7 @@ def run_and_publish(
     """Run `maker` and print the output. On success, call `publish`, which returns extra fields for --json."""
     options = forced_here(options)
     runner = _PrintingRunner(options, where, output)
+    runner.live.wait_for_end()
     with holding_notes(), contextlib.ExitStack() as stack:
         first = maker.run_first(request_of(options, words, "bundle"), runner)
         stack.callback(first.ran.close)

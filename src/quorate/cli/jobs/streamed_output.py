@@ -1,6 +1,7 @@
 """Prints the output and the log of a run on this machine as they arrive, and the remainder when it ends.
 
-A local run needs no vote of providers, so pipes and files also receive the output live, byte for byte.
+A local run needs no vote of providers, so pipes and files also receive the output live, byte for byte. They cannot
+take it back if the run is repeated, so a caller that expects repeats calls `wait_for_end`.
 """
 
 from __future__ import annotations
@@ -11,14 +12,11 @@ import sys
 import threading
 from collections.abc import Callable
 from hashlib import blake2b
-from typing import TYPE_CHECKING
 
 from quorate.cli.terminal import render
 from quorate.errors import QuorateError
+from quorate.execute.engine import Glimpse, Tail
 from quorate.model.units import KIB
-
-if TYPE_CHECKING:
-    from quorate.execute.engine import Glimpse, Tail
 
 GAP = b"\n[...]\n"
 """Marks omitted bytes. The same marker replaces the middle of a truncated log."""
@@ -81,6 +79,7 @@ class OutputStreamer:
 
         self._lock = threading.Lock()
         self._earlier = False  # whether a pipe has already received output from an earlier run
+        self._waits_for_end = False
         self._held: list[Tail] = []
         self._hold = None if sys.stdout.isatty() else threading.Timer(HOLD_S, self.release)
 
@@ -90,14 +89,19 @@ class OutputStreamer:
             if self._with_output and self._hold is None:
                 self._output.show(seen.stdout, may_skip=False)
             elif self._with_output and self._hold and seen.stdout.end:
-                if not self._held:
+                if not (self._held or self._waits_for_end):
                     self._hold.start()
-                self._held.append(seen.stdout)
+                self._add_held(seen.stdout)
+
+    def _add_held(self, tail: Tail) -> None:
+        """Keep only the new bytes, because a long run shows the same tail thousands of times."""
+        start = self._held[-1].end if self._held else 0
+        if tail.end > start:
+            self._held.append(Tail(tail.end, tail.between(start, tail.end)))
 
     def wait_for_end(self) -> None:
-        """Disable live output to a pipe, so that it receives only the output of the final run."""
-        if self._hold and not self._output.position:
-            self._with_output = self._shows_output = False
+        """Disable live output to a pipe, so that it receives only the output of the final or an interrupted run."""
+        self._waits_for_end = True
 
     def release(self) -> None:
         with self._lock, contextlib.suppress(OSError, QuorateError):  # the next write raises it again
