@@ -26,6 +26,14 @@ def find_tracked(places: Collection[Path]) -> set[Path]:
     return {place for place in places if str(place) in tracked}
 
 
+def find_untracked(places: Collection[Path]) -> set[Path]:
+    """Return the subset of `places`, which are real paths, that lie in that repository but are not tracked."""
+    *_, top = folders_above(Path.cwd())
+    inside = [place for place in places if place.is_relative_to(top)]
+    tracked = list_tracked() if inside else set()
+    return {place for place in inside if tracked and str(place) not in tracked}
+
+
 def list_tracked() -> set[str]:
     """Return the absolute paths of the files that git tracks in the repository of the current directory.
 

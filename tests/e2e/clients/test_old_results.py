@@ -4,11 +4,14 @@ import os
 from pathlib import Path
 
 import pytest
-from tests.support.programs.projects import open_author, read_bundle, read_field
+from tests.support.programs.projects import BUNDLE, open_author, read_bundle, read_field
 from tests.support.programs.scripts import write
 
+from quorate.cli.jobs import streamed_output
+from quorate.cli.terminal import confirmation as terminal
 from quorate.execute.native.engine import NativeScripts
 from quorate.model.runs.trap import RunStatus
+from quorate.publishing.projects import confirmation
 
 pytestmark = pytest.mark.slow
 
@@ -170,3 +173,61 @@ def test_options_that_no_bundle_can_have_are_refused_before_any_run(author, star
     write({"a.py": "print(1)", "Makefile": "all:\n\techo 1\n"})
     author.refuse(command, words)
     assert starts == []
+
+
+def write_sites(ending=""):
+    """Write a script that adds up eight inputs, which is more than get a probe of their own at first."""
+    sites = {f"site-{name}.txt": "1" for name in "abcdefgh"}
+    write({"a.py": f'print(sum(int(open(f"site-{{name}}.txt").read()) for name in "abcdefgh"))\n{ending}', **sites})
+
+
+def test_many_ordinary_inputs_get_no_mark(author):
+    write_sites()
+    done = author.publish("a.py")
+    assert (done.out, "readers are told" in done.err) == ("8\n", False)
+    assert "earlier" not in author.ask_reader("verify").out
+
+
+def test_an_old_result_among_many_inputs_is_found(author):
+    write_sites('try:\n    print(open("site-z.txt").read())\nexcept OSError:\n    open("site-z.txt", "w").write("8")')
+    write({"site-z.txt": "99"})
+    os.utime("site-z.txt", (10**9, 10**9))
+    author.refuse("a.py", "a.py uses site-z.txt if it exists")
+
+
+def test_inputs_for_which_no_time_is_left_are_counted_and_readers_get_their_names(author, monkeypatch):
+    monkeypatch.setattr(confirmation, "list_further_probes", lambda run, probe: [])
+    write_sites()
+    assert "the search for old results left out 2 inputs" in author.publish("a.py").err
+    assert "not tested for being old results: site-" in author.ask_reader("verify").out
+
+
+@pytest.mark.parametrize("agrees", [False, True])
+def test_the_author_is_asked_once_and_before_any_further_run(author, starts, monkeypatch, agrees):
+    asked_after = []
+    monkeypatch.setattr(terminal, "asker", lambda **_: lambda question: asked_after.append(len(starts)) or agrees)
+    write({"a.py": 'print(open("eggs.txt").read())', "eggs.txt": "4", ".gitignore": "eggs.txt"})
+    done = author.attempt(f"run --bundle {BUNDLE} a.py")
+    assert (asked_after, done.code == 0, len(starts) > 1) == ([1], agrees, agrees)
+
+
+def test_without_a_terminal_only_the_doubtful_file_is_probed_before_the_refusal(author, starts):
+    source = 'print(open("eggs.txt").read(), open("hens.txt").read())'
+    write({"a.py": source, "eggs.txt": "4", "hens.txt": "2", ".gitignore": "eggs.txt"})
+    author.refuse("a.py", "eggs.txt (git ignores it)")
+    assert starts == [True, False]
+
+
+def test_an_ignored_cache_that_the_bundle_computes_needs_no_consent(author):
+    source = 'import os\nif not os.path.exists("sum.txt"):\n    open("sum.txt", "w").write("4")\nopen("sum.txt").read()'
+    write({"a.py": source, "sum.txt": "4", ".gitignore": "sum.txt"})
+    author.publish("a.py")
+    assert (list(read_bundle("in/")), read_bundle("out/")) == (["a.py"], {"sum.txt": b"4"})
+
+
+def test_redirected_output_comes_only_from_the_run_that_counts(author, monkeypatch):
+    monkeypatch.setattr(streamed_output, "HOLD_S", 0)
+    source = 'import os\nname = open("name.txt").read()\nprint(os.path.exists(name) and open(name).read())'
+    write({"a.py": source, "name.txt": "../eggs", "../eggs": "4"})
+    done = author.run("run --save --send-needed a.py")
+    assert (done.out, bool(read_field(done, "again"))) == ("4\n", True)

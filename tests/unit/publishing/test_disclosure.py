@@ -176,3 +176,11 @@ def test_repeated_beginnings_take_little_time(part):
     started = time.process_time()
     describe_secret(part * (200_000 // len(part)))
     assert time.process_time() - started < 2
+
+
+def test_an_untracked_file_of_the_same_repository_is_not_said_to_be_outside(monkeypatch):
+    git("init")
+    git("add", "conf")
+    monkeypatch.chdir("conf")
+    said = refusal("../a.txt", "../../far.txt")
+    assert "../../far.txt (it lies outside the project), ../a.txt (git does not track it)" in said

@@ -13,7 +13,14 @@ from quorate.execute.native.step_chain import read_tree
 from quorate.files.job_paths import job_folders
 from quorate.model.runs.large_files import LocalFile
 from quorate.model.runs.trap import RunStatus
-from quorate.publishing.projects.probes import SINGLE_PROBES_MAX, judge_probe, list_probes, require_reproduced
+from quorate.publishing.projects.probes import (
+    SERIES_FILES_MIN,
+    SINGLE_PROBES_MAX,
+    judge_probe,
+    list_further_probes,
+    list_probes,
+    require_reproduced,
+)
 from quorate.publishing.projects.step_results import StepInputs, StepRun
 
 FILES = {"fit.py": "code", "fit.csv": "1", "raw.csv": "2"}
@@ -97,3 +104,13 @@ def test_a_large_result_is_compared_by_its_content(tmp_path):
     require_reproduced(step, ["fit.csv"], with_record({"fit.csv": b"1"}))
     with pytest.raises(PolicyRefused, match="other bytes"):
         require_reproduced(step, ["fit.csv"], with_record({"fit.csv": b"2"}))
+
+
+def test_the_parts_of_a_mixed_group_begin_with_the_rarest_type_and_a_series_is_first_hidden_together():
+    series = [f"raw/{number:02}.csv" for number in range(SINGLE_PROBES_MAX + SERIES_FILES_MIN)]
+    files = dict.fromkeys([*series, "sum.pkl"], "1")
+    run, probes = make_probes(files, read=files)
+    (mixed,) = (probe for probe in probes if probe.choice.parts)
+    first, *inner, last = series[SINGLE_PROBES_MAX:]
+    hidden = [list(probe.choice.files) for probe in list_further_probes(run, mixed)]
+    assert hidden == [["sum.pkl"], [first], [last], inner, *([path] for path in inner)]

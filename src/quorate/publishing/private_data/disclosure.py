@@ -17,7 +17,7 @@ from quorate.errors import Fix, Options, PolicyRefused
 from quorate.files.file_formatting import printable, some
 from quorate.scripts.excluded_files import describe_secret, has_secret_name, is_git_history, is_secret
 from quorate.scripts.languages.table import LANGUAGE_OF_PROFILE
-from quorate.scripts.tracked_files import GIT_S, find_tracked, git_variables
+from quorate.scripts.tracked_files import GIT_S, find_tracked, find_untracked, git_variables
 
 STDOUT = "stdout"
 LOG = "log"
@@ -45,10 +45,26 @@ class PublicFile(NamedTuple):
 def require_consent(files: Sequence[PublicFile], disclosed: Sequence[str], ask: Callable[[str], bool] | None) -> None:
     """Raise PolicyRefused unless the author agrees to publish each file that is probably private.
 
+    See `find_doubtful` for those files and for `disclosed`. `ask` is called once, for all of them.
+    """
+    reasons = find_doubtful(files, disclosed)
+    if not reasons:
+        return
+    doubtful = sorted(reasons, key=lambda file: file.name)
+    lines = [printable(f"{file.name} ({reasons[file]})") for file in doubtful]
+    question = "\n  ".join(["These files become public, for everyone who gets the bundle:", *lines])
+    if ask is None or not ask(f"{question}\nPublish them?"):
+        message = f"the bundle would publish {some(lines, _NAMED_FILES_MAX)}"
+        raise PolicyRefused(message, field="bundle", fix=_suggest_options(doubtful))
+
+
+def find_doubtful(files: Sequence[PublicFile], disclosed: Sequence[str]) -> dict[PublicFile, str]:
+    """Return the files that are probably private and that the author has not disclosed, each with the reason.
+
     Such a file looks secret, is git-ignored, belongs to git's history, is an untracked `.Rprofile` with custom code, or
     is outside the project (the current directory and the files that git tracks in its repository). `disclosed` has the
     paths of `--disclose`. A file that looks secret must be listed there itself. For the others, a disclosed directory
-    or `is_named` is enough. `ask` is called once, for all files that remain.
+    or `is_named` is enough.
     """
     project = Path.cwd()
     allowed = {place for path in disclosed for place in _list_places(Path(os.path.expanduser(path)))}
@@ -71,20 +87,14 @@ def require_consent(files: Sequence[PublicFile], disclosed: Sequence[str], ask: 
             outside[file] = places[1]
     tracked = find_tracked(outside.values())
     reasons |= {file: "it lies outside the project" for file, place in outside.items() if place not in tracked}
+    untracked = find_untracked(set(outside.values()) - tracked)
+    reasons |= {file: "git does not track it" for file, place in outside.items() if place in untracked}
     ignored = find_ignored({one for both in inside.values() for one in both if one.is_relative_to(project)}, project)
     reasons |= {file: ignored[place] for file, places in inside.items() for place in places if place in ignored}
     # An interpreter loads its profile automatically, and users keep tokens there under names that no pattern detects.
     profiles = {file: both[1] for file, both in inside.items() if _is_own_profile(both[0].name, file.head)}
     tracked = find_tracked(profiles.values())
-    reasons = {file: _UNTRACKED_PROFILE for file, place in profiles.items() if place not in tracked} | reasons
-    if not reasons:
-        return
-    doubtful = sorted(reasons, key=lambda file: file.name)
-    lines = [printable(f"{file.name} ({reasons[file]})") for file in doubtful]
-    question = "\n  ".join(["These files become public, for everyone who gets the bundle:", *lines])
-    if ask is None or not ask(f"{question}\nPublish them?"):
-        message = f"the bundle would publish {some(lines, _NAMED_FILES_MAX)}"
-        raise PolicyRefused(message, field="bundle", fix=_suggest_options(doubtful))
+    return {file: _UNTRACKED_PROFILE for file, place in profiles.items() if place not in tracked} | reasons
 
 
 def list_undisclosed(names: Iterable[str], disclosed: Sequence[str]) -> list[str]:

@@ -36,7 +36,7 @@ from quorate.client.results.large_files import (
 )
 from quorate.execute.native.array_elements import PRINTED_FILE, move_path
 from quorate.execute.native.step_chain import list_outputs
-from quorate.files.file_formatting import printable, some
+from quorate.files.file_formatting import plural, printable, some
 from quorate.files.job_paths import name_of
 from quorate.files.user_notes import ImportantNote, WaitingNote
 from quorate.guest.starter import SENT_DOWNLOADS
@@ -59,6 +59,7 @@ from quorate.publishing.private_data.disclosure import (
     LOG,
     STDOUT,
     PublicFile,
+    find_doubtful,
     list_undisclosed,
     require_consent,
     require_numba_consent,
@@ -183,10 +184,19 @@ class BundleContents:
             self._withhold_matches(name_of(path), record, out)
         self._apply_answers(consent.decisions.private_outputs)
 
-    def review(self, consent: Consent, progress: Progress) -> RecipeRun:
+    def list_doubtful(self, consent: Consent) -> list[PublicFile]:
+        """Return the files that need the author's consent, as far as that is known before the `review`."""
+        files = list(self._list_public_files())
+        if self.private:  # The author's answers may still withhold outputs, and inputs of the same names.
+            derived = set(self.derived)
+            files = [file for file in files if file.source and file.name not in derived]
+        return list(find_doubtful(files, consent.disclosed))
+
+    def review(self, consent: Consent, progress: Progress, agreed: Collection[PublicFile] = ()) -> RecipeRun:
         """Get the author's missing decisions, and return the recipe with salted digests for the withheld inputs.
 
         On a remote host (`consent.is_hosted`), nothing is asked or saved, because the user's machine does that later.
+        The author has already `agreed` to publish some files.
         Raises a UserError if the bundle would publish something private, or if readers would refuse it.
         """
         recipe = self._salt_inputs()
@@ -212,7 +222,7 @@ class BundleContents:
         public = list(self._list_public_files())
         if self.private or self._unread:
             require_numba_consent(public, consent.disclosed)
-        require_consent(public, consent.disclosed, consent.ask)
+        require_consent([file for file in public if file not in agreed], consent.disclosed, consent.ask)
         self._report_caveats(findings, consent, progress)
         return recipe
 
@@ -333,8 +343,13 @@ class BundleContents:
             return tuple(dict.fromkeys((*self._newly_public, *map(withholding.name_output, paths), *printed)))
         return None
 
-    def announce(self, report: RunReport, changed: Sequence[str] | None, progress: Progress) -> None:
-        """Report what becomes public, what stays private, what has changed, and which warnings readers will see."""
+    def announce(
+        self, report: RunReport, changed: Sequence[str] | None, skipped: Collection[str], progress: Progress
+    ) -> None:
+        """Report what becomes public, what stays private, what has changed, and which warnings readers will see.
+
+        The `skipped` inputs were too many to probe. Nothing points to any of them, so they are only counted.
+        """
         code = [path for path in self._public_inputs if is_code(path)]
         data = [path for path in self._public_inputs if not is_code(path)]
         outputs = [path for path in self._public_outputs if path not in self._public_inputs]
@@ -376,10 +391,15 @@ class BundleContents:
                 report.earlier_results,
                 "may be a result of an earlier run; if so, move it away or add the step that writes it",
             ),
-            (report.unprobed, "could not be tested for being an old result; --file says that it is an input"),
+            (
+                [path for path in report.unprobed if path not in skipped],
+                "could not be tested for being an old result; --file says that it is an input",
+            ),
         ):
             if paths:
                 progress("note", ImportantNote(f"readers are told that {some([*map(name_of, paths)])} {what}"))
+        if skipped:
+            progress("note", f"the search for old results left out {plural(len(skipped), 'input')}; readers are told")
 
     def _withhold_matches(self, name: str, record: ProjectRecord, out: Path | None) -> bool:
         """Withhold the files that the name matches, and return whether there is such a file.

@@ -7,9 +7,12 @@ confirmations and probes are stored in the project record, and are not repeated.
 from __future__ import annotations
 
 import contextlib
+import math
 import os
 import re
+import time
 from collections.abc import Callable, Iterator, Sequence
+from itertools import takewhile
 from pathlib import Path
 from typing import NamedTuple, TypeVar, get_args
 
@@ -39,12 +42,21 @@ from quorate.model.runs.trap import RunStatus
 from quorate.publishing.differences import Difference, find_differences
 from quorate.publishing.progress import Progress
 from quorate.publishing.project_record import ProjectRecord
-from quorate.publishing.projects.probes import Finding, Probe, judge_probe, list_probes, require_reproduced
+from quorate.publishing.projects.probes import (
+    Finding,
+    Probe,
+    judge_probe,
+    list_further_probes,
+    list_probes,
+    require_reproduced,
+)
 from quorate.publishing.projects.project_results import ProjectRun
 from quorate.publishing.projects.step_results import StepInputs, StepRun
 from quorate.publishing.recipe_runs import RecipeRun, draft_run
 
 _ADDRESS = re.compile(rb"0x[0-9a-f]{6,16}|(?<![\d.])[2-7]\d{13}(?![\d.])")  # a printed memory address, or an id()
+FURTHER_PROBES_S = 30
+"""No further probe of a mixed group starts after this time, or after the time of the whole run if that is longer."""
 
 
 class Mismatch(NamedTuple):
@@ -66,6 +78,7 @@ class Verdict(NamedTuple):
 
     `reproduced` has the user's files that a step rewrites with the same bytes if they are absent. `earlier_results` are
     other inputs that a step can write, and `unprobed` are the inputs for which the probes were inconclusive.
+    The `skipped` inputs got no probe of their own, because there were too many.
     """
 
     mismatch: Mismatch | None
@@ -73,6 +86,7 @@ class Verdict(NamedTuple):
     is_confirmed: bool = False
     earlier_results: frozenset[str] = frozenset()
     unprobed: frozenset[str] = frozenset()
+    skipped: frozenset[str] = frozenset()
 
 
 class _Confirmation(NamedTuple):
@@ -126,7 +140,7 @@ class StepChecker:
             verdict = await self._confirm(run, draft, chain, record)
             if verdict.mismatch or verdict.reproduced:
                 return verdict
-            return await self._probe(run, draft, chain, record)
+            return await _Prober(run, draft, chain, record, self._progress).probe_all()
 
     async def _confirm(self, run: ProjectRun, draft: Draft, chain: StepChain, record: ProjectRecord) -> Verdict:
         mismatches: list[Mismatch] = []
@@ -161,37 +175,82 @@ class StepChecker:
         self._turn = "once more"
         return Verdict(min(mismatches, key=lambda one: one.step_index, default=None), frozenset(reproduced))
 
-    async def _probe(self, run: ProjectRun, draft: Draft, chain: StepChain, record: ProjectRecord) -> Verdict:
-        passed = record.state.checks
-        reproduced: set[str] = set()
+    async def finds_results(self, run: ProjectRun, recipe: RecipeRun, record: ProjectRecord, paths: set[str]) -> bool:
+        """Run only the probes that hide one of `paths`, and return whether a step then wrote a hidden file itself."""
+        draft = draft_run(recipe)
+        with contextlib.closing(LocalResultFolder(self._destination)) as folder:
+            chain = StepChain(replace(build_task(draft), result_folder=str(folder.path)))
+            prober = _Prober(run, draft, chain, record, self._progress)
+            await prober.run_new([one for one in prober.list_probes() if not paths.isdisjoint(one.choice.files)])
+            return bool(prober.reproduced)
 
-        def judge(probe: Probe, done: Execution, folder: Path) -> None:
-            if done.failure:
-                describe_execution(done, probe.task.limits.run_ms)
-            found = judge_probe(run, probe, done)
-            if isinstance(found, list):
-                reproduced.update(found)
-                # The steps will restart without these files. Cache this result, so that this step need not run again.
-                inputs = StepInputs(probe.task, {})
-                record.store(inputs.entry_name, inputs.describe_result(done))
-            else:
-                passed.append(_hash_finding(probe.key, found))
-                record.save()
 
-        published = read_tree(build_task(draft)).files
-        probes = [probe for step in _choose_probed_steps(run) for probe in list_probes(run, step, published)]
-        if todo := [
-            one for one in probes if not any(_hash_finding(one.key, word) in passed for word in get_args(Finding))
-        ]:
+class _Prober:
+    """Runs the probes of one run, and stores their findings. `reproduced` is as in `Verdict`."""
+
+    def __init__(
+        self, run: ProjectRun, draft: Draft, chain: StepChain, record: ProjectRecord, progress: Progress
+    ) -> None:
+        self.reproduced: set[str] = set()
+        self._run = run
+        self._draft = draft
+        self._chain = chain
+        self._record = record
+        self._progress = progress
+
+    def list_probes(self) -> list[Probe]:
+        published = read_tree(build_task(self._draft)).files
+        return [one for step in _choose_probed_steps(self._run) for one in list_probes(self._run, step, published)]
+
+    async def probe_all(self) -> Verdict:
+        """Run the probes, and then those for the parts of each inconclusive mixed group."""
+        probes = self.list_probes()
+        await self.run_new(probes)
+        mixed = [one for one in probes if one.choice.parts and self._recall(one) == "unknown"]
+        further = [part for one in mixed for part in list_further_probes(self._run, one)]
+        # A later command must not go on where time ran out, because the same run would then get another bundle.
+        marks = {_hash_finding(one.key, "divided") for one in mixed}.difference(self._record.state.checks)
+        if marks and not self.reproduced:
+            await self.run_new(further, time.monotonic() + max(FURTHER_PROBES_S, self._run.wall_ms / 1000))
+        if marks and not self.reproduced:
+            self._record.state.checks.extend(sorted(marks))
+            self._record.save()
+        divided = {one.key for one in mixed}
+        decisive = [*(one for one in probes if one.key not in divided), *further]
+        earlier = self._list_files(decisive, "earlier result")
+        unknown = self._list_files(decisive, "unknown") - earlier
+        tested = {path for one in further if self._recall(one) for path in one.choice.files}
+        skipped = self._list_files(mixed, "unknown") - tested - earlier - unknown
+        return Verdict(None, frozenset(self.reproduced), True, earlier, unknown, skipped)
+
+    async def run_new(self, probes: Sequence[Probe], deadline_s: float = math.inf) -> None:
+        """Run the probes that have no stored finding."""
+        if todo := [one for one in probes if not self._recall(one)]:
             hidden = sorted({name_of(path) for one in todo for path in one.choice.files or [one.choice.folder]})
             message = f"checking with {plural(len(todo), 'further start')} that these inputs are no old results"
             self._progress("again", f"{message}: {some(hidden, 3)}")
-            await _run_checks(todo, draft, run.place, chain, judge)
-        earlier, unknown = (
-            frozenset(path for one in probes if _hash_finding(one.key, word) in passed for path in one.choice.files)
-            for word in ("earlier result", "unknown")
-        )
-        return Verdict(None, frozenset(reproduced), True, earlier, unknown - earlier)
+            await _run_checks(todo, self._draft, self._run.place, self._chain, self._judge, deadline_s)
+
+    def _judge(self, probe: Probe, done: Execution, folder: Path) -> None:
+        if done.failure:
+            describe_execution(done, probe.task.limits.run_ms)
+        found = judge_probe(self._run, probe, done)
+        if isinstance(found, list):
+            self.reproduced.update(found)
+            # The steps will restart without these files. Cache this result, so that this step need not run again.
+            inputs = StepInputs(probe.task, {})
+            self._record.store(inputs.entry_name, inputs.describe_result(done))
+        else:
+            self._record.state.checks.append(_hash_finding(probe.key, found))
+            self._record.save()
+
+    def _recall(self, probe: Probe) -> str:
+        """Return the stored finding of the probe, or an empty string."""
+        passed = self._record.state.checks
+        return next((word for word in get_args(Finding) if _hash_finding(probe.key, word) in passed), "")
+
+    def _list_files(self, probes: Sequence[Probe], finding: Finding) -> frozenset[str]:
+        return frozenset(path for one in probes if self._recall(one) == finding for path in one.choice.files)
 
 
 def _hash_task(task: Task) -> bytes:
@@ -239,8 +298,12 @@ async def _run_checks(
     place: Place,
     chain: StepChain,
     judge: Callable[[_Check, Execution, Path], None],
+    deadline_s: float = math.inf,
 ) -> None:
-    """Run the checks, and pass each result to `judge` in order, with the directory of its large files."""
+    """Run the checks, and pass each result to `judge` in order, with the directory of its large files.
+
+    No check starts after `deadline_s`, which is a time of the monotonic clock.
+    """
     waiting = list(reversed(pending))
     results: dict[int, tuple[Execution, Path]] = {}
 
@@ -252,7 +315,8 @@ async def _run_checks(
 
     slots = count_slots(draft.resources.cpu_cores, draft.limits.memory_bytes)
     async with open_native_engine(draft, slots, place) as engine:
-        await for_each(pending, lambda check: run(engine, check), min(len(pending), engine.slots))
+        timely = takewhile(lambda _: time.monotonic() < deadline_s, pending)
+        await for_each(timely, lambda check: run(engine, check), min(len(pending), engine.slots))
 
 
 def _hash_finding(key: bytes, finding: str) -> bytes:

@@ -8,7 +8,9 @@ from __future__ import annotations
 
 import hashlib
 import os
-from collections.abc import Collection, Iterator
+import re
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator
 from typing import Literal, NamedTuple, TypeAlias
 
 import msgspec
@@ -34,6 +36,10 @@ from quorate.publishing.projects.step_results import StepInputs, StepRun
 
 SINGLE_PROBES_MAX = 6
 """This many inputs of each step are hidden one at a time, newest first. One more probe hides all the rest."""
+FURTHER_PROBES_MAX = 100
+"""If the step fails without all the rest, at most this many further probes hide those files separately."""
+SERIES_FILES_MIN = 12
+"""A *series* has at least this many files whose names differ only in their numbers. One loop usually reads them all."""
 CODE_PROBES_MAX = 3
 FOLDER_PROBES_MAX = 4
 EXTRA_MS = 60_000
@@ -44,11 +50,12 @@ Finding: TypeAlias = Literal["data", "unknown", "earlier result"]
 
 class _Choice(NamedTuple):
     """The files that a probe hides. A "mixed group" has all the data files that get no probe of their own. If a run
-    without it fails, that proves nothing about any one file."""
+    without it fails, that proves nothing about any one file, so its `parts` are probed next."""
 
     files: tuple[str, ...]
     kind: Literal["data", "mixed group", "code", "folder"]
     folder: str = ""
+    parts: tuple[tuple[str, ...], ...] = ()
 
 
 class Probe(NamedTuple):
@@ -99,10 +106,9 @@ def _is_extended(old: object, new: object) -> bool:
 def list_probes(run: ProjectRun, step: StepRun, published: Collection[str]) -> Iterator[Probe]:
     """Yield probes for the `published` files that the step read, tested or listed, except those that the user named."""
     tree = step.tree
-    seen = dict.fromkeys(step.result.list_matches(tree.files.keys() & run.inputs), b"")
-    states = {**seen, **step.result.tested, **step.result.read}
+    states = _describe_states(run, step)
     heads = {path: content if isinstance(content := tree.files[path], bytes) else b"" for path in states}
-    code = {path: states[path] for path in step.result.read if is_code(path, heads[path])}
+    code = _describe_code(step)
     originals = (path for path in states if path in published and tree.files[path] == run.view.tree.files.get(path))
     # Skip fonts: each font file would cost a whole run, and would use up one of the single-file probes.
     originals = (path for path in originals if not path.startswith(f"{MATPLOTLIB_CONFIG}/"))
@@ -118,10 +124,52 @@ def list_probes(run: ProjectRun, step: StepRun, published: Collection[str]) -> I
         *(_Choice((path,), "code") for path in modules),
         *_choose_folders(run, step, suspects),
     ]
+    yield from _build_probes(run, step, choices)
+
+
+def list_further_probes(run: ProjectRun, probe: Probe) -> Iterator[Probe]:
+    """Yield probes for the parts of an inconclusive mixed group. Time may run out, so the order matters.
+
+    The rarest types of file come first: a cache among many raw data files usually has another directory or suffix.
+    The inner files of a series are first hidden together, like listed files, and then separately while time remains.
+    """
+    series: dict[str, list[tuple[str, ...]]] = {}
+    for part in probe.choice.parts:
+        series.setdefault(re.sub(r"\d+", "0", part[0]), []).append(part)
+    groups: list[tuple[str, ...]] = []
+    inner: list[tuple[str, ...]] = []
+    for parts in series.values():
+        if len(parts) < SERIES_FILES_MIN:
+            groups += parts
+        else:  # The ends are the likeliest exceptions, because each file may be computed from the one before.
+            groups += [parts[0], parts[-1], tuple(path for part in parts[1:-1] for path in part)]
+            inner += parts[1:-1]
+    counts = Counter(_kind_of(group[0]) for group in groups)
+    groups.sort(key=lambda group: counts[_kind_of(group[0])])
+    chosen = (groups + inner)[:FURTHER_PROBES_MAX]
+    return _build_probes(run, probe.step, [_Choice(group, "data") for group in chosen])
+
+
+def _describe_states(run: ProjectRun, step: StepRun) -> dict[str, object]:
+    """Return the state of each file that the step has read, tested or listed."""
+    listed = dict.fromkeys(step.result.list_matches(step.tree.files.keys() & run.inputs), b"")
+    return {**listed, **step.result.tested, **step.result.read}
+
+
+def _describe_code(step: StepRun) -> dict[str, bytes]:
+    """Return the state of each code file that the step has read."""
+    heads = {path: content if isinstance(content := step.tree.files[path], bytes) else b"" for path in step.result.read}
+    return {path: state for path, state in step.result.read.items() if is_code(path, heads[path])}
+
+
+def _build_probes(run: ProjectRun, step: StepRun, choices: Iterable[_Choice]) -> Iterator[Probe]:
+    tree = step.tree
+    states = _describe_states(run, step)
+    code = _describe_code(step)
     settings = settings_of(step.task.workspace)
     limits = replace(step.task.limits, run_ms=min(step.task.limits.run_ms, 4 * step.result.done.wall_ms + EXTRA_MS))
     for choice in choices:
-        hidden, _, folder = choice
+        hidden, _, folder, _ = choice
         given = (settings.steps, step.task.args, code, folder, [(path, states[path]) for path in hidden])
         without = _hide_files(tree, hidden)
         gone = {path for path in (*tree.files, *without.folders) if folder and f"{path}/".startswith(f"{folder}/")}
@@ -140,10 +188,13 @@ def _choose_data(step: StepRun, suspects: list[str]) -> Iterator[_Choice]:
     for path in suspects:
         key = _kind_of(path) if path in listed else (path,)
         groups.setdefault(key, []).append(path)
-    ordered = [*groups.values()]
-    yield from (_Choice(tuple(paths), "data") for paths in ordered[:SINGLE_PROBES_MAX])
-    if others := ordered[SINGLE_PROBES_MAX:]:
-        yield _Choice(tuple(path for paths in others for path in paths), "mixed group" if others[1:] else "data")
+    ordered = tuple(map(tuple, groups.values()))
+    yield from (_Choice(paths, "data") for paths in ordered[:SINGLE_PROBES_MAX])
+    others = ordered[SINGLE_PROBES_MAX:]
+    if len(others) > 1:
+        yield _Choice(tuple(path for paths in others for path in paths), "mixed group", parts=others)
+    elif others:
+        yield _Choice(others[0], "data")
 
 
 def _choose_folders(run: ProjectRun, step: StepRun, suspects: list[str]) -> list[_Choice]:
@@ -168,7 +219,7 @@ def judge_probe(run: ProjectRun, probe: Probe, done: Execution) -> Finding | lis
     These paths include the hidden directory, if any. Raises PolicyRefused if the step wrote a hidden file with other
     bytes, and the old file may affect a result.
     """
-    hidden, kind, folder = probe.choice
+    hidden, kind, folder, _ = probe.choice
     first = probe.step.result.done
     before = list_outputs(first)
     after = list_outputs(done)

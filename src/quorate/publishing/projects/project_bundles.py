@@ -2,7 +2,7 @@
 
 maker = ProjectBundleMaker(path, consent, progress)               # rejects an unusable path before anything runs
 with open_project(request, maker.extend(choices), runner) as project:
-    made, run = maker.publish_run(project, project.run())         # confirms, asks for consent, signs and writes
+    made, run = maker.publish_run(project, project.run())         # asks for consent, confirms, signs and writes
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ import contextlib
 import dataclasses
 import os
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
@@ -60,6 +61,7 @@ from quorate.publishing.needed_limits import choose_limits
 from quorate.publishing.notebooks import strip_outputs
 from quorate.publishing.open_editions import warn_of_open_edition
 from quorate.publishing.private_data.decisions import Consent, save_disclosed
+from quorate.publishing.private_data.disclosure import PublicFile, require_consent
 from quorate.publishing.private_data.withholding import require_no_secret_settings, withhold
 from quorate.publishing.processors import name_used_sandbox, recall_instructions
 from quorate.publishing.progress import Progress
@@ -108,6 +110,8 @@ class ProjectBundleMaker(BundleMaker):
         disclosed = [os.path.expanduser(name) for name in consent.disclosed]
         self._consent = consent._replace(withheld=self._withheld, disclosed=disclosed)
         self._checker = StepChecker(path.parent, progress)
+        # Several recipes are built from the same large files, and hashing those takes long.
+        self._describe_large = cache(lambda stamped: describe_large_inputs(dict(stamped)))
         self._wants_plain_run = False
 
     def extend(self, choices: ProjectChoices) -> ProjectChoices:
@@ -179,6 +183,7 @@ class ProjectBundleMaker(BundleMaker):
 
         Raises a UserError, a JobError or a WorldError.
         """
+        agreed = self._ask_first(project, first)
         self._offer_plain_run(project, first)
         run, candidate, recipe, verdict = self._confirm_run(project, first)
         (result,) = run.ran.elements
@@ -187,7 +192,7 @@ class ProjectBundleMaker(BundleMaker):
         report_differences(project.record, self._progress)
         contents = BundleContents(run, recipe, candidate.placeholders, self._path)
         contents.withhold(self._consent, project.record, project.runner.out)
-        recipe = contents.review(self._consent, self._progress)
+        recipe = contents.review(self._consent, self._progress, agreed)
         recipe = run_blocking(carry_sources(recipe, contents.private_contents, self._progress))
         self._salts = contents.salts
         earlier = {*verdict.earlier_results, *_find_earlier_results(project, run), *_list_old_outputs(candidate.tree)}
@@ -199,7 +204,7 @@ class ProjectBundleMaker(BundleMaker):
             failed=tuple(_list_failures(run, is_private=contents.log is None))[: layout.FAILED_PROCESSES_MAX],
             placeholders=tuple(sorted(candidate.placeholders)),
             earlier_results=tuple(sorted(earlier)),
-            unprobed=tuple(sorted(verdict.unprobed)),
+            unprobed=tuple(sorted(verdict.unprobed | verdict.skipped)),
             changed_versions=list_version_changes(run.usual.lanes.packing.warnings if run.usual.lanes else ()),
             warnings=tuple(line[: layout.REMARK_CHARACTERS_MAX] for line in warnings[: layout.REMARKS_MAX]),
             instructions=run_blocking(recall_instructions(run.place)),
@@ -212,7 +217,7 @@ class ProjectBundleMaker(BundleMaker):
         changed = contents.list_changes(
             Path(os.fsdecode(state.last_bundle.place)) if state.last_bundle and is_new else self._path
         )
-        contents.announce(report, changed, self._progress)
+        contents.announce(report, changed, verdict.skipped, self._progress)
         if name_used_sandbox(run.place) == TRACER:
             message = "the tracer made this bundle, and it answers a few rare system calls unlike most readers' sandbox"
             self._progress("note", f"{message}; if you can, rerun it once on a machine with user namespaces")
@@ -234,6 +239,28 @@ class ProjectBundleMaker(BundleMaker):
         return dataclasses.replace(
             made, changed=changed, stdout=result.written, differences=project.record.differences
         ), run
+
+    def _ask_first(self, project: Project, run: ProjectRun) -> set[PublicFile]:
+        """Get consent for the files of the first run, so that a refusal costs no confirmation. Return those files.
+
+        The review of the confirmed run asks about any others. Raises PolicyRefused.
+        """
+        if self._consent.is_hosted:
+            return set()
+        assumed = assume_absent(run, list_old_results(run))  # The bundle usually does without the overwritten files.
+        recipe = self._build_recipe(assumed, next(self._list_candidates(assumed)).tree)
+        contents = BundleContents(assumed, recipe, (), self._path)
+        contents.withhold(self._consent, project.record, project.runner.out)
+        files = contents.list_doubtful(self._consent)
+        names = {file.name for file in files if file.source}
+        paths = {path for path in run.inputs if name_of(path) in names}
+        # An ignored file is often a cache that the bundle computes itself. Without a terminal, a refusal would stop a
+        # command that needs no consent, so the probes of these files alone come first.
+        needs_probes = paths and self._consent.ask is None
+        if needs_probes and run_blocking(self._checker.finds_results(run, recipe, project.record, paths)):
+            return set()
+        require_consent(files, self._consent.disclosed, self._consent.ask)
+        return set(files)
 
     def _offer_plain_run(self, project: Project, first: ProjectRun) -> None:
         is_elsewhere = self._consent.is_hosted or first.place.cluster
@@ -399,7 +426,7 @@ class ProjectBundleMaker(BundleMaker):
         require_space_beside(self._path, sum(file.size_bytes for file in large.values()))
         given = encode(RunInput(workspace=task.workspace, arguments=task.args, inputs=(task.stdin,)))
         core = core_here(dataclasses.replace(run.usual, started_ms=run.draft.started_ms))
-        recipe = read_run(JobParts(core, run.draft.module, given), describe_large_inputs(large))
+        recipe = read_run(JobParts(core, run.draft.module, given), self._describe_large(tuple(large.items())))
         return dataclasses.replace(recipe, large=large)
 
 
