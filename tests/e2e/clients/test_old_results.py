@@ -205,7 +205,14 @@ def test_inputs_for_which_no_time_is_left_are_counted_and_readers_get_their_name
 @pytest.mark.parametrize("agrees", [False, True])
 def test_the_author_is_asked_once_and_before_any_further_run(author, starts, monkeypatch, agrees):
     asked_after = []
-    monkeypatch.setattr(terminal, "asker", lambda **_: lambda question: asked_after.append(len(starts)) or agrees)
+
+    def ask(question):
+        if "Publish them?" not in question:
+            return False
+        asked_after.append(len(starts))
+        return agrees
+
+    monkeypatch.setattr(terminal, "asker", lambda **_: ask)
     write({"a.py": 'print(open("eggs.txt").read())', "eggs.txt": "4", ".gitignore": "eggs.txt"})
     done = author.attempt(f"run --bundle {BUNDLE} a.py")
     assert (asked_after, done.code == 0, len(starts) > 1) == ([1], agrees, agrees)
