@@ -60,3 +60,8 @@ def test_readers_get_only_a_count_if_a_name_may_come_from_withheld_data(author):
 
     assert "the run looked for 1 variable, which" in read_warnings(author)
     assert not any(b"STUDY_MODE" in content for content in read_bundle().values())
+
+
+def test_conda_prefix_leads_to_the_packages_of_the_job(author):
+    write({"run.sh": 'seq 3 | awk "END {print NR}"\nls "$CONDA_PREFIX/bin/awk"'})
+    assert author.publish("run.sh").out == "3\n/usr/local/bin/awk\n"

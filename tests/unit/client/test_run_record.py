@@ -73,3 +73,10 @@ def test_a_folder_that_a_run_only_wrote_into_is_sent_empty() -> None:
 def test_a_listing_by_make_needs_the_files_of_the_folder_but_not_its_folders() -> None:
     Path("raw.csv").touch()
     assert record_of("files", "/*").unsent() == [Unsent("raw.csv", "raw.csv")]
+
+
+def test_readers_learn_that_a_listing_lacked_a_private_package_but_not_its_name() -> None:
+    origin = Origin(folder=os.getcwdb(), sent=(), read_ns=0, packages={}, lookups={"gauge-tide": ("module tide",)})
+    (note,) = RunRecord(origin, [Element(0, "success", 0, b"", record=b"sought_packages\0listing\0")]).notes()
+    assert "lacked your gauge-tide" in note
+    assert note.public == "the script searched all installed packages, and the job lacked 1 of the author's"

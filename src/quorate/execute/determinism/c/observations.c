@@ -20,7 +20,8 @@
 #define COMMAND_BYTES 512
 
 /* Imports and compilers search these directories all the time, and the rest describe the machine. */
-static const char *const SEARCHED_FOLDERS[] = {"/usr/lib", "/usr/local/lib", "/proc/", "/sys/", "/dev/", "/tmp/.", NULL};
+static const char *const SEARCHED_FOLDERS[] =
+    {"/usr/lib", "/usr/local/lib", "/proc/", "/sys/", "/dev/", "/tmp/.", NULL};
 
 static bool is_observed(void) {
     static bool is_known, is_unobserved;
