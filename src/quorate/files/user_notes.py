@@ -32,8 +32,8 @@ class VersionNote(ImportantNote):
 class ReaderNote(ImportantNote):
     """A note for the author and for the readers, about something that may make the result differ from the author's own.
 
-    If `RunRecord.notes` returns one, a bundle of that run has its `public` text among its warnings. That text is for
-    strangers, so it must have no value of a variable, no private name and no advice for the author.
+    If a `RunRecord` or a job's packing has one, a bundle of that run has its `public` text among its warnings. That
+    text is for strangers, so it must have no value of a variable, no private name and no advice for the author.
     """
 
     __slots__ = ("public",)

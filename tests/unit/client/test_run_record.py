@@ -7,6 +7,7 @@ import os
 import shutil
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from quorate.client.drafting.unsent_files import RunAgain, send_unsent
@@ -77,6 +78,16 @@ def test_a_listing_by_make_needs_the_files_of_the_folder_but_not_its_folders() -
 
 def test_readers_learn_that_a_listing_lacked_a_private_package_but_not_its_name() -> None:
     origin = Origin(folder=os.getcwdb(), sent=(), read_ns=0, packages={}, lookups={"gauge-tide": ("module tide",)})
-    (note,) = RunRecord(origin, [Element(0, "success", 0, b"", record=b"sought_packages\0listing\0")]).notes()
-    assert "lacked your gauge-tide" in note
-    assert note.public == "the script searched all installed packages, and the job lacked 1 of the author's"
+    record = RunRecord(origin, [Element(0, "success", 0, b"", record=b"sought_packages\0listing\0")])
+    assert b"lacked your gauge-tide" in msgspec.json.encode(record.notes())
+    (warning,) = record.list_reader_warnings()
+    assert warning == "the script searched all installed packages, and the job lacked 1 of the author's"
+
+
+@pytest.mark.parametrize(
+    ("kind", "text"), [("crashes", "SIGSEGV"), ("locales", "de_DE"), ("entered", "secret-lab"), ("cores", "999")]
+)
+def test_readers_are_told_of_a_difference_without_its_names(kind: str, text: str) -> None:
+    record = record_of(kind, text)
+    (note,), (warning,) = record.notes(), record.list_reader_warnings()
+    assert (text in note, text in warning) == (True, False)

@@ -54,6 +54,21 @@ NOTES = {
     "machine": "the script asked about the machine, and got the job's simulated one: not your user or host name",
     "narrow": "this runtime is 32-bit; your own integers have 64 bits, but those inside a library may overflow",
 }
+_READER_NOTES = {
+    "orphans": "the script left a process running, which the job terminated",
+    "machine": "the script asked about the machine, and got the job's simulated one",
+    "attempts": "the script tried to use the network, which the job did not have",
+    "crashes": "a process of the job crashed, so the result may be incomplete",
+    "zone": "the script used the local time, which was UTC in the job but is not for the author",
+    "locales": "the script selected a locale that the job did not have",
+    "programs": "the script tried to start a program that the author has but the job did not",
+    "entered": "the job's packages stood in for those of another environment that the script entered",
+    "unseen": "the script listed a directory in which the author has files that the job did not",
+    "packages": "the script looked for a package that the author has but the job did not",
+    "all_variables": "the script listed its environment variables, and the job lacked those of the author",
+    "cores": "the script asked for the number of cores, and got another than on the author's machine",
+}
+"""What the readers of a bundle are told about each kind of difference. The names might be private, so they get none."""
 
 
 class RunRecord:
@@ -215,26 +230,39 @@ class RunRecord:
 
     def notes(self, *, in_python: bool = False) -> list[str]:
         """Return the notes that the user should see with an accepted result."""
+        return list(map(str, self._list_notes(in_python)))  # msgspec cannot encode a subclass of str
+
+    def list_reader_warnings(self) -> list[str]:
+        """Return what the readers of a bundle are told of these notes."""
+        notes = self._list_notes(in_python=False)
+        return list(dict.fromkeys(note.public for note in notes if isinstance(note, ReaderNote)))
+
+    def _list_notes(self, in_python: bool) -> list[str]:
         lines = list_notes(self._texts, self._origin, self._parts, in_python=in_python)
-        lines += [line for name, line in NOTES.items() if name in self._texts]
+        lines += [_share(name, line) for name, line in NOTES.items() if name in self._texts]
         if attempts := list_attempts(self._of):
-            lines.insert(0, f"the script {describe_attempts(attempts)}, so the result may differ from yours")
+            message = f"the script {describe_attempts(attempts)}, so the result may differ from yours"
+            lines.insert(0, _share("attempts", message))
         if crashes := self._of("crashes"):
-            lines.insert(0, f"a process of the job crashed with {some(crashes)}, so the result may be incomplete")
+            message = f"a process of the job crashed with {some(crashes)}, so the result may be incomplete"
+            lines.insert(0, _share("crashes", message))
         if "zone" in self._texts and set(time.tzname) != {"UTC"}:
             option = 'env={"TZ": ZONE}' if in_python else "--env TZ=ZONE"
-            lines.append(f"the job's local time was UTC, because your time zone was not sent; {option} sends one")
+            message = f"the job's local time was UTC, because your time zone was not sent; {option} sends one"
+            lines.append(_share("zone", message))
         lines += self._list_machine_notes(in_python)
         lines += self._list_package_notes()
         if locales := _locales(self._texts.get("locales", ())):
-            lines.append(f"a job has no locale {some(locales)}: numbers, dates and sorting follow the locale C")
+            message = f"a job has no locale {some(locales)}: numbers, dates and sorting follow the locale C"
+            lines.append(_share("locales", message))
         if programs := [name for name in self._list_programs() if shutil.which(name)]:
             message = f"the script tried to start the program {some(programs)}, which the job did not have"
-            lines.append(f"{message}; install it in a conda environment, and activate that")
+            lines.append(_share("programs", f"{message}; install it in a conda environment, and activate that"))
         lines += list_compiler_warnings(self._of)
         if entered := self._of("entered"):
             fix = "if they differ, activate it before you start the job, or list them in environment.yml"
-            lines.append(f"the job's own packages stood in for those of the environment {some(entered)}; {fix}")
+            message = f"the job's own packages stood in for those of the environment {some(entered)}; {fix}"
+            lines.append(_share("entered", message))
         job = self._origin.job if self._origin else JobFolders()
         lost = self._sent - self._made  # tools such as Snakemake delete a result before rewriting it
         if removed := [path for path in map(_relative, self._of("removed")) if job.path_of(path) in lost]:
@@ -242,9 +270,8 @@ class RunRecord:
                 f"the script removed or renamed {some(removed)}, in the job only; on this machine that is not done"
             )
         if "scanned" in self._texts and (others := self._unscanned()):
-            lines.append(
-                f"a library listed a directory that was missing {some(others)}; if that matters, add --file or --dir"
-            )
+            message = f"a library listed a directory that was missing {some(others)}"
+            lines.append(_share("unseen", f"{message}; if that matters, add --file or --dir"))
         if left := self._of("left"):
             lines.append(f"the script left {some(left)} in the job: files under /tmp are not returned")
         if unlisted := self.unlisted():
@@ -259,9 +286,10 @@ class RunRecord:
         fix = "if the result depends on that, import it in the script"
         if probed := self._list_probed_r_packages():
             message = f"the script looked for the R package {some(probed)}, which you have but the job did not"
-            yield f"{message}; if the result depends on that, load it with library()"
+            yield _share("packages", f"{message}; if the result depends on that, load it with library()")
         if lacked := self._list_lacked_packages():
-            yield f"the script looked for {some(lacked)}, which your environment has but the job did not; {fix}"
+            message = f"the script looked for {some(lacked)}, which your environment has but the job did not"
+            yield _share("packages", f"{message}; {fix}")
         elif absent and "listing" in self._of("sought_packages"):
             message = "the script searched all installed packages, and the job lacked"
             public = f"{message} {len(absent):,} of the author's"  # their names may be private
@@ -273,7 +301,8 @@ class RunRecord:
             yield f"the script looked for the variable {some(unsent)}, which is set here only; {option} sends it"
         elif "all_variables" in self._texts:
             option = "env=" if in_python else "--env"
-            yield f"the script listed its environment variables, and a job has only those of yours that {option} names"
+            message = "the script listed its environment variables, and a job has only those of yours"
+            yield _share("all_variables", f"{message} that {option} names")
         if others := [count for count in self._of("cores") if count != str(os.cpu_count())]:
             message = (
                 f"the script asked for the number of cores and got {some(others)}, but this machine has "
@@ -282,7 +311,7 @@ class RunRecord:
             if others == ["1"] and not all(part.ok for part in self._parts):
                 yield f"{message}; if it failed because it leaves one core free, add --cores 2"
             else:
-                yield f"{message}; if the result depends on it, write a number into the script"
+                yield _share("cores", f"{message}; if the result depends on it, write a number into the script")
 
     def suggest_folder(self, log: str) -> str:
         """Return advice if a failed run's `log` ends with a missing file that exactly one subdirectory has."""
@@ -390,6 +419,11 @@ class RunRecord:
         """Return whether `--dir` would send this path. Keys and tools do not count just because a run listed them."""
         steps = [root / step for step in (*reversed(Path(inner).parents[:-1]), Path(inner))]
         return all(self._sieve.passes(step, root, is_folder=step.is_dir()) for step in steps)
+
+
+def _share(kind: str, line: str) -> str:
+    """Return the note in a form that also reaches the readers of a bundle, if its kind concerns them."""
+    return ReaderNote(line, _READER_NOTES[kind]) if kind in _READER_NOTES else line
 
 
 def list_compiler_warnings(recorded: Callable[[str], list[str]]) -> Iterator[str]:

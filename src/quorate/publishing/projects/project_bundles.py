@@ -460,10 +460,10 @@ def _make_placeholders(view: JobTree, paths: Collection[str], sized: Collection[
 
 
 def _list_reader_warnings(run: ProjectRun, *, has_private_data: bool) -> list[str]:
-    """Return what readers are told about the run. To add to that, let `RunRecord.notes` return a ReaderNote."""
-    notes = RunRecord(run.draft.origin, run.ran.elements).notes()
-    notes += run.usual.lanes.packing.warnings if run.usual.lanes else ()
-    shared = [note.public for note in notes if isinstance(note, ReaderNote)]
+    """Return what readers are told about the run. It comes from each ReaderNote of the record and the packing."""
+    notes = run.usual.lanes.packing.warnings if run.usual.lanes else ()
+    shared = RunRecord(run.draft.origin, run.ran.elements).list_reader_warnings()
+    shared += [note.public for note in notes if isinstance(note, ReaderNote)]
     shared += list_missed_lookups(run, has_private_data=has_private_data)
     return [*shared, *RunRecord(None, run.ran.elements).compiler_warnings(), *list_warnings(run.steps)]
 
