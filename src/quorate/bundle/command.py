@@ -152,7 +152,7 @@ def _check_bundle(found: FoundBundle, options: argparse.Namespace, network: Dige
     fields = {**report.to_dict(), "pinned_by": "--network-id" if network else ""}
     lines = [report.line]
     columns = max(40, min(_count_columns(), SENTENCE_COLUMNS_MAX))
-    for name, text in list_fields(report):
+    for name, text in list_fields(report, is_terminal=sys.stdout.isatty()):
         lines += textwrap.wrap(text, columns, initial_indent=f"{name:<9}", subsequent_indent=" " * 9)
     answer = _add_history(Answer(EXIT_CODES[report.outcome], fields, lines), reviewed)
     return answer._replace(notes=[*answer.notes, *(f"note: {line}" for line in list_advice(report))])

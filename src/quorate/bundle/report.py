@@ -30,8 +30,11 @@ NO_PLAIN_RUN = "the bundle records no comparison with a run without Quorate"
 _ACTIONS = {"made": "made it", "reran": "reran it", "exported": "exported it from a job"}
 
 
-def list_fields(report: BundleCheck) -> list[tuple[str, str]]:
-    """Return the label and the text of each line that describes a verified bundle. An invalid bundle has none."""
+def list_fields(report: BundleCheck, *, is_terminal: bool = False) -> list[tuple[str, str]]:
+    """Return the label and the text of each line that describes a verified bundle. An invalid bundle has none.
+
+    Only a terminal is told that there was no plain run, because scripts compare the output for existing bundles.
+    """
     if report.outcome == "invalid":
         return []
     if report.has:
@@ -47,7 +50,7 @@ def list_fields(report: BundleCheck) -> list[tuple[str, str]]:
         ("outputs", _describe_outputs(report)),
         *(("source", _describe_source(source, report)) for source in report.sources if source.outputs),
         *list_remarks(report),
-        ("plain", "" if report.plain_run else NO_PLAIN_RUN),
+        ("plain", NO_PLAIN_RUN if is_terminal and not report.plain_run else ""),
         *_describe_large_files(report.large_files),
         *(("signer", _describe_signer(signer)) for signer in report.signers),
         *(("receipt", f"job {one.job[:8]} of network {one.network}: {one.line}") for one in report.receipts),

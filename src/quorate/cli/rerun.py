@@ -13,7 +13,7 @@ from quorate import errors
 from quorate.api.error_codes import exit_code
 from quorate.bundle.format import WITHHELD_STDOUT, RunOutcome
 from quorate.bundle.listing import is_request_file
-from quorate.bundle.report import NO_PLAIN_RUN, list_remarks
+from quorate.bundle.report import list_remarks
 from quorate.cli import products
 from quorate.cli.jobs.run_summary import end_line, files_parts
 from quorate.cli.options.bundle_options import InputOptions, RerunOptions
@@ -144,8 +144,6 @@ def rerun_and_print(
             _say("seed", result.seed.caution)
         for name, text in list_remarks(result.report):
             _say(name, text)
-        if not result.report.plain_run and sys.stdout.isatty():  # Scripts compare the output of an ordinary rerun.
-            _say("plain", NO_PLAIN_RUN)
         if result.saved:
             render.note_field("saved", "; ".join(files_parts(result.saved)))
     return 0 if result.same else exit_code(errors.RerunDiffers(""))

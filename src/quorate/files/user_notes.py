@@ -2,6 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
+from quorate.files.file_formatting import plural, some
+
+VARIABLES_SHOWN = 8
+
 
 class ProgressNote(str):
     """A note that explains why the command is waiting. It is printed at once."""
@@ -32,17 +38,31 @@ class VersionNote(ImportantNote):
 class ReaderNote(ImportantNote):
     """A note for the author and for the readers, about something that may make the result differ from the author's own.
 
-    If a `RunRecord` or a job's packing has one, a bundle of that run has its `public` text among its warnings. That
-    text is for strangers, so it must have no value of a variable, no private name and no advice for the author.
+    A bundle has the `public` text of each such note about its run among its warnings. That text is for strangers, so
+    it must have no value of a variable, no private name and no advice for the author. If the bundle withholds data, it
+    has the `nameless` text instead (by default the same), because any name may come from that data.
     """
 
-    __slots__ = ("public",)
+    __slots__ = ("nameless", "public")
     public: str
+    nameless: str
 
-    def __new__(cls, text: str, public: str) -> ReaderNote:
+    def __new__(cls, text: str, public: str, nameless: str = "") -> ReaderNote:
         note = super().__new__(cls, text)
         note.public = public
+        note.nameless = nameless or public
         return note
+
+
+def note_unsent_variables(lead: str, names: Sequence[str], option: str) -> ReaderNote:
+    """Return the note on variables that only this machine has. `lead` begins it, and `option` would send them."""
+    subject = f"{lead} the variable {some(names, VARIABLES_SHOWN)}"
+    clause = "which the author's machine has but the job did not"
+    return ReaderNote(
+        f"{subject}, which is set here only; {option} sends it",
+        f"{subject}, {clause}",
+        f"{lead} {plural(len(names), 'variable')}, {clause}",
+    )
 
 
 class DateNote(str):

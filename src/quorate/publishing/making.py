@@ -140,9 +140,11 @@ class LocalRunner:
     """Drafts and starts the first run. A command overrides these steps, to add its options and to show the output.
 
     `out` is the directory for the result files. `ask` asks the user a yes/no question, if there is a terminal.
+    `offer` asks one that needs no answer, and returns None if it gets none.
     """
 
     ask: Callable[[str], bool] | None = None
+    offer: Callable[[str], bool | None] | None = None
 
     def __init__(self, progress: Progress, out: Path | None = None) -> None:
         self.progress = progress

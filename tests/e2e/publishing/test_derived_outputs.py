@@ -44,7 +44,7 @@ def test_one_question_covers_later_steps_and_a_reader_still_compares_all(author,
     keyboard, terminal = os.openpty()
     with monkeypatch.context() as patch, open(keyboard, "r+b", buffering=0) as user, open(terminal):
         patch.setattr(confirmation, "_find_terminal", lambda: terminal)
-        user.write(b"n\n7\ny\n1\n\n")
+        user.write(b"7\ny\n1\n\n")
         author.publish(f"--withhold people.csv {STEPS}")
         question = user.read(4096).decode()
     assert "\n     ages.gz stays private, because it repeats consecutive values" in question

@@ -236,7 +236,7 @@ def test_a_class_and_a_changed_style_of_the_authors_tree_are_named_and_then_copi
     write({"a.tex": document(r"\lipsum", r"\documentclass{heron}")})
     done = author.refuse("a.tex", "TeX found heron.cls neither in the project nor in the job's TeX Live 2022")
     assert f"--file tex-inputs/heron.cls={tmp_path}/own/tex/latex/heron.cls" in read_field(done, "note")
-    monkeypatch.setattr(confirmation, "asker", lambda **_: lambda question: "--plain-run" not in question)
+    monkeypatch.setattr(confirmation, "asker", lambda **_: lambda question: True)
     author.publish("a.tex")
     assert read_words(read_bundle("out/")["a.pdf"]) == "Mine1"
     assert sorted(read_bundle("in/tex-inputs/")) == ["heron.cls", "lipsum.sty"]

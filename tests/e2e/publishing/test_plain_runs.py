@@ -40,25 +40,34 @@ def test_readers_get_the_names_of_what_differs_in_both_directions(author):
     done = author.publish("--plain-run a.py")
     remarks = [
         f"{SUBJECT} differs in the printed output, out/value.txt",
-        f"{SUBJECT} also wrote out/table.tex",
+        f"{SUBJECT} also wrote 1 file that the bundle does not have",
         f"{SUBJECT} did not write out/table.txt",
     ]
     assert read_remarks() == remarks
+    assert "also wrote out/table.tex" in read_field(done, "note")
     assert "in out/value.txt, 1 number differs, by at most 7.07e+03" in read_field(done, "plain")
     assert {path.name: path.read_text() for path in Path("out").iterdir()} == {
         "same.txt": "42",
         "value.txt": "1",
         "table.txt": "42",
     }
-    for printed in (author.ask_reader("verify").out, author.require_same_rerun().out):
+    for printed in (author.ask_reader("verify").out, author.require_same_rerun("--report a.html").out):
         assert all(remark in " ".join(printed.split()) for remark in remarks)
+    assert "did not write out/table.txt" in Path("../elsewhere/a.html").read_text()
 
 
-def test_steps_share_their_files_and_a_withheld_input_hides_new_names(author):
+def test_a_figure_that_only_the_job_saves_is_not_called_the_same(author):
+    write({"a.py": 'import os\nif not os.path.isdir("/sys/kernel"):\n    open("figure-1.png", "w").write("x")'})
+    author.publish("--plain-run a.py")
+    same = f"{SUBJECT} gave the same printed output and other files"
+    assert read_remarks() == [f"{same}; only the job saved figure-1.png, which could not be compared"]
+
+
+def test_steps_share_their_files_and_readers_get_no_name_that_only_the_plain_run_has(author):
     last = 'cat sum.txt; if [ -d /sys/kernel ]; then touch "patient-$(cat people.txt)"; fi'
     write({"a.py": 'open("sum.txt", "w").write("42")', "b.sh": last, "people.txt": "Zelda"})
-    facts = json.loads(author.publish("--plain-run --json --withhold people.txt a.py --then b.sh").out)["bundle"]
-    assert facts["plain_run"] == [f"{SUBJECT} also wrote 1 file that the bundle does not name"]
+    facts = json.loads(author.publish("--plain-run --json a.py --then b.sh").out)["bundle"]
+    assert facts["plain_run"] == [f"{SUBJECT} also wrote 1 file that the bundle does not have"]
     assert facts["plain_differences"] == {"patient-Zelda": "only the plain run wrote it"}
     assert not any(b"Zelda" in content for content in read_bundle().values())
 
@@ -71,27 +80,30 @@ def test_random_numbers_are_named_as_a_cause_and_a_failure_as_such(author):
         "the script draws random numbers without a seed, which may explain the differences",
     )
     os.unlink(BUNDLE)  # It has another signer than the commands.
-    write({"a.py": 'import os\nprint(1)\nassert not os.path.isdir("/sys/kernel"), "private words".upper()'})
+    failing = 'import os\nopen("n", "w").write("1")\nassert not os.path.isdir("/sys/kernel"), "private words".upper()'
+    write({"a.py": failing, "n": "2"})
     assert "PRIVATE WORDS" in read_field(author.publish("--plain-run a.py"), "plain")
     assert read_remarks() == [f"{SUBJECT} failed, so nothing was compared: step 1 ended with exit code 1"]
+    assert quorate.verify_bundle(BUNDLE).warnings[0].endswith("differ from the results n")
 
 
 def test_a_terminal_offers_it_until_the_author_declines(author, monkeypatch):
     write({"a.py": "print(1)"})
-    answers = [False, True]
-    monkeypatch.setattr(confirmation, "asker", lambda **_: lambda question: answers.pop())
+    answers = [False, None, True]
+    monkeypatch.setattr(confirmation, "offerer", lambda: lambda question: answers.pop())
     author.run("run --save a.py")
     author.run(f"publish {BUNDLE}")
     assert read_remarks() == [f"{SUBJECT} gave the same printed output and files"]
-    for _ in range(2):
+    for left in ([False], [], []):  # Silence is not remembered, but a refusal is.
         author.run(f"publish {BUNDLE}")
-        assert (answers, read_remarks()) == ([], [])
+        assert (answers, read_remarks()) == (left, [])
 
 
 def test_it_is_refused_before_any_run_where_it_cannot_be_made(author, monkeypatch):
     write({"a.py": "print(1)"})
     author.refuse("--plain-run --seeds 1-2 a.py", "--plain-run cannot be used with --seeds")
     author.refuse("--plain-run --on lab a.py", "--plain-run cannot be used with --on")
+    author.refuse("--plain-run --render-to html a.py", "--plain-run cannot be used with --render-to")
     monkeypatch.setattr(overlaid_run.sys, "executable", "/bin/false")
     author.refuse("--plain-run a.py", "no plain run was made, because it could change your files")
     assert os.listdir() == ["a.py"]

@@ -9,7 +9,6 @@ from tests.support.programs.projects import list_skipped, open_author, read_bund
 from tests.support.programs.scripts import write
 
 from quorate.cli.terminal import confirmation
-from quorate.publishing.projects import plain_runs
 
 pytestmark = pytest.mark.slow
 
@@ -49,7 +48,6 @@ def author(capfd, monkeypatch, tmp_path):
 def answer(monkeypatch, is_yes):
     """Give the author a terminal, and return the list that gets its questions."""
     questions = []
-    monkeypatch.setattr(plain_runs, "offer_plain_run", lambda record, ask: False)
     monkeypatch.setattr(confirmation, "asker", lambda **_: lambda question: questions.append(question) or is_yes)
     return questions
 

@@ -65,6 +65,8 @@ def test_the_first_run_names_the_outputs_whose_last_digits_it_could_not_compare(
     write({"a.py": "\n".join([*lines, "print(2 / 3)"]), "b.txt": str(1 / 3)})
     assert "the last digits in a.txt, the printed output may differ" in author.run("run --save a.py").err
     assert "last digits" not in author.run("run --force").err
+    author.run(f"publish {BUNDLE}")
+    assert quorate.verify_bundle(BUNDLE).warnings[0].startswith("the last digits of numbers may differ")
 
 
 def test_with_linear_algebra_a_rounded_number_is_named_too(author):

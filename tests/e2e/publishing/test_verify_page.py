@@ -332,6 +332,14 @@ def test_large_files_are_not_checked_until_the_reader_chooses_them(page, tmp_pat
     page.wait_for_selector("#verdict[data-outcome=invalid]")
 
 
+def test_the_page_shows_the_outcome_of_the_plain_run(page):
+    choose(page, packed(bundle_specimens.reported(files_of("signed"), warnings=["plain run: it differs in a.txt"])))
+    shown = page.inner_text("#contents").lower()
+    assert ("it differs in a.txt" in shown, "plain run: " in shown, "no comparison" in shown) == (True, False, False)
+    choose(page, specimens()["report"].data)
+    assert "records no comparison with a run without Quorate" in page.inner_text("#contents")
+
+
 def test_the_page_shows_the_report_of_the_author(page):
     choose(page, specimens()["report"].data)
     assert "The author withheld 1 result." in page.inner_text("#verdict")

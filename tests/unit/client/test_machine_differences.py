@@ -40,6 +40,7 @@ def test_a_shell_script_gets_a_note_only_where_this_machine_differs(monkeypatch,
         monkeypatch.setenv(name, value)
     notes = list(list_shell_differences(text, ["SENT"]))
     assert [expected in note for note in notes] == [True] if expected else notes == []
+    assert all(note.public and "your" not in note.public and "STUDY" not in note.nameless for note in notes)
 
 
 def test_the_locale_c_sorts_as_a_job_does(monkeypatch):

@@ -80,14 +80,28 @@ def test_readers_learn_that_a_listing_lacked_a_private_package_but_not_its_name(
     origin = Origin(folder=os.getcwdb(), sent=(), read_ns=0, packages={}, lookups={"gauge-tide": ("module tide",)})
     record = RunRecord(origin, [Element(0, "success", 0, b"", record=b"sought_packages\0listing\0")])
     assert b"lacked your gauge-tide" in msgspec.json.encode(record.notes())
-    (warning,) = record.list_reader_warnings()
-    assert warning == "the script searched all installed packages, and the job lacked 1 of the author's"
+    (note,) = record.list_reader_notes()
+    assert note.public == "the script searched all installed packages, and the job lacked 1 of the author's"
 
 
 @pytest.mark.parametrize(
-    ("kind", "text"), [("crashes", "SIGSEGV"), ("locales", "de_DE"), ("entered", "secret-lab"), ("cores", "999")]
+    ("kind", "text"),
+    [("crashes", "SIGSEGV"), ("locales", "de_DE"), ("entered", "lab-7"), ("cores", "999"), ("timed_programs", "mc7")],
 )
 def test_readers_are_told_of_a_difference_without_its_names(kind: str, text: str) -> None:
     record = record_of(kind, text)
-    (note,), (warning,) = record.notes(), record.list_reader_warnings()
-    assert (text in note, text in warning) == (True, False)
+    (note,) = record.list_reader_notes()
+    assert record.notes() == [note]
+    assert (text in note, text in note.public) == (True, False)
+
+
+def test_readers_are_told_of_the_simulated_clock() -> None:
+    (note,) = record_of("clock", "").list_reader_notes()
+    assert "the clock, which is simulated" in note.public
+
+
+def test_a_variable_is_named_to_readers_unless_data_is_withheld(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("STUDY_MODE", "1")
+    (note,) = record_of("variables", "STUDY_MODE").list_reader_notes()
+    assert note.public.startswith("the script looked for the variable STUDY_MODE, which")
+    assert note.nameless.startswith("the script looked for 1 variable, which")

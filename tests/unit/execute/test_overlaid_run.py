@@ -52,6 +52,11 @@ def test_a_missing_program_ends_the_commands():
         assert done.ends[0].log.read_text() == "/no/program: No such file or directory"
 
 
+def test_a_process_that_is_left_behind_may_print_for_a_moment_but_is_not_awaited():
+    with run_overlaid(order_scripts("(sleep 0.3; echo late; sleep 30; echo too late) & echo early")) as done:
+        assert done.ends[0].printed.read_text() == "early\nlate\n"
+
+
 def test_an_interruption_ends_all_processes():
     connections = []
 

@@ -131,9 +131,14 @@ def test_verify_says_what_equal_bytes_do_not_show():
         "not tested for being old results: visits.csv",
         "copies": "kept.csv equals the input fit.csv",
         "unread": "placeholders with only a name or a size: notes.py, scan.tif",
-        "plain": "the bundle records no comparison with a run without Quorate",
         "log": "the author's standard error (35 bytes) is the bundle's file `log`",
     }
+
+
+def test_only_a_terminal_is_told_that_there_was_no_plain_run():
+    report = verify_bundle(FROZEN / "signed.zip")
+    added = set(list_fields(report, is_terminal=True)) - set(list_fields(report))
+    assert added == {("plain", "the bundle records no comparison with a run without Quorate")}
 
 
 REMARKS = {

@@ -142,7 +142,7 @@ function reportCards({ outcome: { report }, placeholders, files }: ConsistentBun
     group(
       "Plain run",
       "An author can also run the command without Quorate, and have the results compared.",
-      plainRun.length ? plainRun : ["the bundle records no such comparison"],
+      plainRun.length ? plainRun : ["the bundle records no comparison with a run without Quorate"],
       (text) => remark(text),
     ),
     group("Warnings", "The result may differ on another machine, or without Quorate.", warnings, (text) =>

@@ -65,6 +65,7 @@ class _PrintingRunner(LocalRunner):
         self._output = output
         self._announced: bytes | None = None
         self.ask = confirmation.asker(default=False)
+        self.offer = confirmation.offerer()
         self.live = OutputStreamer(with_output=where.stdout is None)
 
     def draft(self, request: RunRequest, budget_micro: int | None = None) -> Draft:
@@ -148,7 +149,7 @@ def run_steps(
         )
 
         maker = ProjectBundleMaker(result_options.bundle, _gather_consent(result_options), runner.progress)
-        choices = maker.extend(choices)
+        choices = maker.extend(request, choices)
     began = time.monotonic()
     with holding_notes(), open_project(request, choices, runner) as project:
         project.record.withheld = result_options.withhold

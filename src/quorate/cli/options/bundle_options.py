@@ -48,8 +48,8 @@ class RunResultOptions(ResultOptions):
     new_clock: Annotated[bool, Parameter(group=PUBLISHING), FOR_REPEATS] = False
     """With --bundle, --save or a saved command: set the fixed clock of the runs to now. Put it before PROGRAM."""
     plain_run: Annotated[bool, Parameter(group=PUBLISHING), FOR_PLAIN_RUN] = False
-    """With --bundle: also run the command once outside the sandbox, without changing your files, and compare the
-    results. Put it before PROGRAM."""
+    """With --bundle: also run the command once outside the sandbox, and compare the results. Your files stay
+    unchanged, but the code can read all of them and use the network. Put it before PROGRAM."""
     on: Annotated[str, Parameter(group=HOSTS), FOR_HOSTS] = ""
     """Copy the project to this SSH host, run it there, and bring the results back. Put it before PROGRAM."""
     slurm: Annotated[str | None, Parameter(group=HOSTS, allow_leading_hyphen=True), FOR_HOSTS] = None

@@ -6,11 +6,14 @@ import contextlib
 import functools
 import os
 import re
+import select
 from collections.abc import Callable, Sequence
 
 from quorate.client.formatting.units import printable
 from quorate.files.file_formatting import quote_words
 from quorate.files.user_notes import RiskyQuestion
+
+OFFER_WAIT_S = 15
 
 typed: list[str] = []
 """The current command's arguments. `sys.argv` is wrong in a warm process, which is preloaded before the command."""
@@ -23,6 +26,29 @@ def asker(*, default: bool = True) -> Callable[[str], bool] | None:
     """
     fd = _find_terminal()
     return None if fd is None else functools.cache(functools.partial(_is_yes, fd, default))
+
+
+def offerer() -> Callable[[str], bool | None] | None:
+    """Return a function that makes an offer, or None with --json, or if any standard stream is not a terminal.
+
+    Nobody may be watching the terminal, so an offer never stops the command. The function returns None unless the
+    user answers within OFFER_WAIT_S. An empty answer means no.
+    """
+    return _offer if _find_terminal() is not None and all(map(os.isatty, (0, 1, 2))) else None
+
+
+def _offer(question: str) -> bool | None:
+    with contextlib.suppress(OSError):  # A preloaded process has no controlling terminal.
+        if os.tcgetpgrp(0) != os.getpgrp():  # Reading would suspend a background job.
+            return None
+    with contextlib.suppress(OSError):  # The terminal may have been closed.
+        if select.select([0], [], [], 0)[0]:  # What was typed ahead is meant for something else, such as the shell.
+            return None
+        os.write(2, f"{question} [y/N, no after {OFFER_WAIT_S} s] ".encode())
+        if select.select([0], [], [], OFFER_WAIT_S)[0] and (line := os.read(0, 4096)):
+            return {b"y": True, b"yes": True, b"": False, b"n": False, b"no": False}.get(line.strip().lower())
+        os.write(2, b"\n")
+    return None
 
 
 def choose(question: str, answers: Sequence[str]) -> int | None:

@@ -3,6 +3,7 @@ from. A receipt's ledger history is "unpinned" if the local node cannot confirm 
 
 from __future__ import annotations
 
+import sys
 from typing import TYPE_CHECKING
 
 from quorate.bundle.archives import FoundBundle
@@ -47,7 +48,7 @@ def check_and_print(
         render.say_json({**report.to_dict(), "pinned_by": pinned_by, **history})
         return report
     say_outcome(report.line, report.outcome)
-    for name, text in list_fields(report):
+    for name, text in list_fields(report, is_terminal=sys.stdout.isatty()):
         render.say_field(name, text, names=8)
     say_history(history)
     say_refutation(history)

@@ -10,7 +10,7 @@ from quorate.client.records.draft_origin import Origin
 from quorate.client.results.array_elements import Element
 from quorate.errors import BadScript
 from quorate.files.file_formatting import some
-from quorate.files.user_notes import ImportantNote
+from quorate.files.user_notes import ImportantNote, ReaderNote
 from quorate.model.runs.step_array import ARRAY_FILE
 
 NO_SECRET = "the script asked for secret random numbers, but they are no secret: whoever has its seed can compute them"
@@ -59,11 +59,13 @@ def list_notes(recorded: Recorded, origin: Origin | None, parts: Sequence[Elemen
         )
     if "clock_seed" in recorded and (count := _count_equal_seeds(parts)) > 1:
         message = f"{count} runs took the same seed from the clock, so they drew the same numbers"
-        lines.append(ImportantNote(f"{message}; omit the seed, or derive it from the input"))
+        lines.append(ReaderNote(f"{message}; omit the seed, or derive it from the input", message))
     elif "clock" in recorded:
-        lines.append(f"the script read {_CLOCK}")
+        message = f"the script read {_CLOCK}"
+        lines.append(ReaderNote(message, message))
     elif programs := sorted(recorded.get("timed_programs", ())):
-        lines.append(f"the compiled code of {some(programs)} can read {_CLOCK}")
+        message = f"the compiled code of {some(programs)} can read {_CLOCK}"
+        lines.append(ReaderNote(message, f"compiled code can read {_CLOCK}"))
     return lines
 
 

@@ -31,7 +31,7 @@ from quorate.environments.projects.project import normalised
 from quorate.errors import BadScript, UnsentFiles
 from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import JobFolders, name_of
-from quorate.files.user_notes import ReaderNote
+from quorate.files.user_notes import ReaderNote, note_unsent_variables
 from quorate.model.runs.workspace import FILES_MAX
 from quorate.scripts.excluded_files import Sieve
 from quorate.scripts.file_consent import OPTIONS_MAX, missed_modules_error
@@ -49,26 +49,17 @@ _IN_EVERY_PYTHON = ("pip", "pkg_resources", "setuptools")
 """Packages that old libraries import without declaring them as dependencies."""
 NOTES = {
     "start_method": "a worker may see other values of your globals than here; multiprocessing.set_start_method decides",
-    "orphans": "the script left a process running, which was terminated 5 s after it ended; wait for it in the script",
+    "orphans": ReaderNote(
+        "the script left a process running, which was terminated 5 s after it ended; wait for it in the script",
+        "the script left a process running, which the job terminated",
+    ),
     "browser": "the script tried to open a browser, and a job has none; open the page yourself",
-    "machine": "the script asked about the machine, and got the job's simulated one: not your user or host name",
+    "machine": ReaderNote(
+        "the script asked about the machine, and got the job's simulated one: not your user or host name",
+        "the script asked about the machine, and got the job's simulated one",
+    ),
     "narrow": "this runtime is 32-bit; your own integers have 64 bits, but those inside a library may overflow",
 }
-_READER_NOTES = {
-    "orphans": "the script left a process running, which the job terminated",
-    "machine": "the script asked about the machine, and got the job's simulated one",
-    "attempts": "the script tried to use the network, which the job did not have",
-    "crashes": "a process of the job crashed, so the result may be incomplete",
-    "zone": "the script used the local time, which was UTC in the job but is not for the author",
-    "locales": "the script selected a locale that the job did not have",
-    "programs": "the script tried to start a program that the author has but the job did not",
-    "entered": "the job's packages stood in for those of another environment that the script entered",
-    "unseen": "the script listed a directory in which the author has files that the job did not",
-    "packages": "the script looked for a package that the author has but the job did not",
-    "all_variables": "the script listed its environment variables, and the job lacked those of the author",
-    "cores": "the script asked for the number of cores, and got another than on the author's machine",
-}
-"""What the readers of a bundle are told about each kind of difference. The names might be private, so they get none."""
 
 
 class RunRecord:
@@ -232,37 +223,37 @@ class RunRecord:
         """Return the notes that the user should see with an accepted result."""
         return list(map(str, self._list_notes(in_python)))  # msgspec cannot encode a subclass of str
 
-    def list_reader_warnings(self) -> list[str]:
-        """Return what the readers of a bundle are told of these notes."""
-        notes = self._list_notes(in_python=False)
-        return list(dict.fromkeys(note.public for note in notes if isinstance(note, ReaderNote)))
+    def list_reader_notes(self) -> list[ReaderNote]:
+        """Return those of the notes that also concern the readers of a bundle."""
+        return [note for note in self._list_notes(in_python=False) if isinstance(note, ReaderNote)]
 
     def _list_notes(self, in_python: bool) -> list[str]:
         lines = list_notes(self._texts, self._origin, self._parts, in_python=in_python)
-        lines += [_share(name, line) for name, line in NOTES.items() if name in self._texts]
+        lines += [line for name, line in NOTES.items() if name in self._texts]
         if attempts := list_attempts(self._of):
             message = f"the script {describe_attempts(attempts)}, so the result may differ from yours"
-            lines.insert(0, _share("attempts", message))
+            lines.insert(0, ReaderNote(message, "the script tried to use the network, which the job did not have"))
         if crashes := self._of("crashes"):
             message = f"a process of the job crashed with {some(crashes)}, so the result may be incomplete"
-            lines.insert(0, _share("crashes", message))
+            lines.insert(0, ReaderNote(message, "a process of the job crashed, so the result may be incomplete"))
         if "zone" in self._texts and set(time.tzname) != {"UTC"}:
             option = 'env={"TZ": ZONE}' if in_python else "--env TZ=ZONE"
             message = f"the job's local time was UTC, because your time zone was not sent; {option} sends one"
-            lines.append(_share("zone", message))
+            lines.append(ReaderNote(message, "the script used the local time, which was UTC only in the job"))
         lines += self._list_machine_notes(in_python)
         lines += self._list_package_notes()
         if locales := _locales(self._texts.get("locales", ())):
             message = f"a job has no locale {some(locales)}: numbers, dates and sorting follow the locale C"
-            lines.append(_share("locales", message))
+            lines.append(ReaderNote(message, "the script selected a locale that the job did not have"))
         if programs := [name for name in self._list_programs() if shutil.which(name)]:
             message = f"the script tried to start the program {some(programs)}, which the job did not have"
-            lines.append(_share("programs", f"{message}; install it in a conda environment, and activate that"))
+            public = "the script tried to start a program that the author has but the job did not"
+            lines.append(ReaderNote(f"{message}; install it in a conda environment, and activate that", public))
         lines += list_compiler_warnings(self._of)
         if entered := self._of("entered"):
             fix = "if they differ, activate it before you start the job, or list them in environment.yml"
             message = f"the job's own packages stood in for those of the environment {some(entered)}; {fix}"
-            lines.append(_share("entered", message))
+            lines.append(ReaderNote(message, "the job's packages stood in for an environment that the script entered"))
         job = self._origin.job if self._origin else JobFolders()
         lost = self._sent - self._made  # tools such as Snakemake delete a result before rewriting it
         if removed := [path for path in map(_relative, self._of("removed")) if job.path_of(path) in lost]:
@@ -271,7 +262,8 @@ class RunRecord:
             )
         if "scanned" in self._texts and (others := self._unscanned()):
             message = f"a library listed a directory that was missing {some(others)}"
-            lines.append(_share("unseen", f"{message}; if that matters, add --file or --dir"))
+            public = "the script listed a directory in which the author has files that the job did not"
+            lines.append(ReaderNote(f"{message}; if that matters, add --file or --dir", public))
         if left := self._of("left"):
             lines.append(f"the script left {some(left)} in the job: files under /tmp are not returned")
         if unlisted := self.unlisted():
@@ -284,12 +276,13 @@ class RunRecord:
         origin = self._origin
         absent = sorted(origin.lookups.keys() - (origin.packages or {}).keys()) if origin else []
         fix = "if the result depends on that, import it in the script"
+        public = "the script looked for a package that the author has but the job did not"
         if probed := self._list_probed_r_packages():
             message = f"the script looked for the R package {some(probed)}, which you have but the job did not"
-            yield _share("packages", f"{message}; if the result depends on that, load it with library()")
+            yield ReaderNote(f"{message}; if the result depends on that, load it with library()", public)
         if lacked := self._list_lacked_packages():
             message = f"the script looked for {some(lacked)}, which your environment has but the job did not"
-            yield _share("packages", f"{message}; {fix}")
+            yield ReaderNote(f"{message}; {fix}", public)
         elif absent and "listing" in self._of("sought_packages"):
             message = "the script searched all installed packages, and the job lacked"
             public = f"{message} {len(absent):,} of the author's"  # their names may be private
@@ -298,11 +291,14 @@ class RunRecord:
     def _list_machine_notes(self, in_python: bool) -> Iterator[str]:
         if unsent := [name for name in self._of("variables") if name in os.environ]:
             option = "env=" if in_python else f"--env {printable(unsent[0])}"
-            yield f"the script looked for the variable {some(unsent)}, which is set here only; {option} sends it"
+            yield note_unsent_variables("the script looked for", unsent, option)
         elif "all_variables" in self._texts:
             option = "env=" if in_python else "--env"
-            message = "the script listed its environment variables, and a job has only those of yours"
-            yield _share("all_variables", f"{message} that {option} names")
+            message = "the script listed its environment variables, and"
+            yield ReaderNote(
+                f"{message} a job has only those of yours that {option} names",
+                f"{message} the job lacked those of the author",
+            )
         if others := [count for count in self._of("cores") if count != str(os.cpu_count())]:
             message = (
                 f"the script asked for the number of cores and got {some(others)}, but this machine has "
@@ -311,7 +307,8 @@ class RunRecord:
             if others == ["1"] and not all(part.ok for part in self._parts):
                 yield f"{message}; if it failed because it leaves one core free, add --cores 2"
             else:
-                yield _share("cores", f"{message}; if the result depends on it, write a number into the script")
+                public = "the script asked for the number of cores, and got another than on the author's machine"
+                yield ReaderNote(f"{message}; if the result depends on it, write a number into the script", public)
 
     def suggest_folder(self, log: str) -> str:
         """Return advice if a failed run's `log` ends with a missing file that exactly one subdirectory has."""
@@ -419,11 +416,6 @@ class RunRecord:
         """Return whether `--dir` would send this path. Keys and tools do not count just because a run listed them."""
         steps = [root / step for step in (*reversed(Path(inner).parents[:-1]), Path(inner))]
         return all(self._sieve.passes(step, root, is_folder=step.is_dir()) for step in steps)
-
-
-def _share(kind: str, line: str) -> str:
-    """Return the note in a form that also reaches the readers of a bundle, if its kind concerns them."""
-    return ReaderNote(line, _READER_NOTES[kind]) if kind in _READER_NOTES else line
 
 
 def list_compiler_warnings(recorded: Callable[[str], list[str]]) -> Iterator[str]:

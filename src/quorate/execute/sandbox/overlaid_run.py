@@ -7,25 +7,31 @@ reaches an original. This prevents accidents, and is no jail: the commands can r
 from __future__ import annotations
 
 import contextlib
+import math
 import os
 import re
-import shutil
+import select
 import socket
 import stat
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Collection, Iterator
 from pathlib import Path
-from typing import NamedTuple
+from typing import BinaryIO, NamedTuple
 
 import msgspec
 
 from quorate.errors import UnsupportedMachine
 from quorate.execute.sandbox import namespaces
+from quorate.model.units import MIB
 
 NOT_FOUND = 127
 """The exit code of a command that could not be started, as in a shell."""
+LINGER_S = 5
+"""How long the processes that a command leaves behind may still print. A job gives them the same time."""
+_POLL_S = 0.1
 _KERNEL_FOLDERS = (Path("/proc"), Path("/sys"))
 _UPPER = "upper"
 _ORDER = "order"
@@ -169,12 +175,24 @@ def _run_commands(order: OverlaidOrder, scratch: Path) -> Iterator[int]:
                     log.write(words[0] + f": {error.strerror}".encode())
                     yield NOT_FOUND
                     return
-                assert child.stdout is not None
                 with child:
-                    shutil.copyfileobj(child.stdout, printed)
+                    _copy_output(child, printed)
             yield child.returncode
             if child.returncode:
                 return
+
+
+def _copy_output(child: subprocess.Popen[bytes], printed: BinaryIO) -> None:
+    """Copy the child's output. A server that it has left running may never close the pipe."""
+    assert child.stdout is not None
+    deadline_s = math.inf
+    while time.monotonic() < deadline_s:
+        if select.select([child.stdout], [], [], _POLL_S)[0]:
+            if not (chunk := os.read(child.stdout.fileno(), MIB)):
+                return
+            printed.write(chunk)
+        if child.poll() is not None:
+            deadline_s = min(deadline_s, time.monotonic() + LINGER_S)
 
 
 def _serve(scratch: Path) -> None:

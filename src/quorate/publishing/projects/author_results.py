@@ -17,7 +17,7 @@ import time
 import zipfile
 import zlib
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from functools import reduce
 from pathlib import Path
 
@@ -37,8 +37,10 @@ BYTES_MAX = 32 * MIB
 PIXELS_MAX = 50_000_000
 LINES_MAX = 500_000
 LINES_SHOWN = 4
+NAMES_MAX = 12
 NOT_COMPARED = "the bytes differ, and Quorate cannot compare such files in any other way"
 PRINTED_OUTPUT = "the printed output"
+_ROUNDING = "may differ from a run without Quorate, because every job computes as on one model of processor"
 _LINEAR_ALGEBRA = frozenset({"numpy", "libblas", "libopenblas", "mkl"})
 """These libraries choose instructions by processor, which can change even the rounding of a short number."""
 _FRACTION = re.compile(rb"[0-9]\.[0-9]")
@@ -85,17 +87,27 @@ def compare_results(
             found[name] = difference
     record.differences = {name: difference for name, difference in found.items() if difference}
     if record.is_first_run and result.ok:
-        number = _FULL_PRECISION if _LINEAR_ALGEBRA.isdisjoint(packages) else _FRACTION
-        record.uncompared_digits.update(_list_uncompared_digits(result, number))
+        names = _list_inexact_outputs(result, packages)
+        record.uncompared_digits.update(name for name in names if not os.path.exists(name))
     return found
 
 
-def _list_uncompared_digits(result: Element, number: re.Pattern[bytes]) -> list[str]:
-    """Return the outputs that have such a `number`, and that cannot be compared."""
+def _list_inexact_outputs(result: Element, packages: Collection[str]) -> list[str]:
+    """Return the outputs with numbers whose last digits may depend on the processor."""
+    number = _FULL_PRECISION if _LINEAR_ALGEBRA.isdisjoint(packages) else _FRACTION
     files = {name_of(path): content for path, content in list_contents(result.files).items()}
-    new = {name: content for name, content in files.items() if not (name.endswith(_FIGURES) or os.path.exists(name))}
-    outputs = {**new, PRINTED_OUTPUT: result.written}.items()
+    texts = {name: content for name, content in files.items() if not name.endswith(_FIGURES)}
+    outputs = {**texts, PRINTED_OUTPUT: result.written}.items()
     return [name for name, content in outputs if isinstance(content, bytes) and number.search(content)]
+
+
+def warn_without_plain_run(record: ProjectRecord, result: Element, packages: Collection[str]) -> Iterator[str]:
+    """Yield what the readers of a bundle are told of this comparison, if no plain run has made a better one."""
+    if names := some(sorted(record.differences), NAMES_MAX):
+        yield f"the author's own files, which may be from older code, differ from the results {names}"
+    # The author is told only in the first run. Readers always are, or publishing again would change the bundle's id.
+    if _list_inexact_outputs(result, packages):
+        yield f"the last digits of numbers {_ROUNDING}"
 
 
 def report_differences(record: ProjectRecord, progress: Progress) -> None:
@@ -104,10 +116,8 @@ def report_differences(record: ProjectRecord, progress: Progress) -> None:
         return
     record.has_told_differences = True
     if record.uncompared_digits:
-        message = (
-            f"the last digits in {some(sorted(record.uncompared_digits), 3)} may differ from a run without Quorate"
-        )
-        progress("note", ImportantNote(f"{message}, because every job computes as on one model of processor"))
+        names_text = some(sorted(record.uncompared_digits), 3)
+        progress("note", ImportantNote(f"the last digits in {names_text} {_ROUNDING}"))
     found = record.differences
     names = sorted(found, key=lambda name: (found[name] == NOT_COMPARED, name.endswith(_FIGURES)))  # numbers first
     for name in names[:LINES_SHOWN]:

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from quorate.execute.native.edition_starter import settings_of
 from quorate.files.file_formatting import plural, printable, some
-from quorate.files.user_notes import ImportantNote
+from quorate.files.user_notes import ReaderNote, note_unsent_variables
 from quorate.publishing.projects.project_results import ProjectRun
 
 NAMES_MAX = 8
@@ -50,29 +50,24 @@ _HARMLESS_PATHS = re.compile(
 )
 
 
-def list_author_notes(run: ProjectRun) -> Iterator[ImportantNote]:
-    """Yield the notes for the author. `RunRecord.notes` names the variables that the script itself has looked up."""
-    own = run.list_recorded("variables")
-    if names := [name for name in _list_variables(run) if name not in own]:
-        message = f"a library looked for the variable {some(names, NAMES_MAX)}, which is set here only"
-        yield ImportantNote(f"{message}; --env {printable(names[0])} sends it")
+def list_missed_lookups(run: ProjectRun) -> Iterator[ReaderNote]:
+    """Yield the notes. `RunRecord.notes` names the variables that the script itself has looked up."""
+    if names := _list_variables(run):
+        yield note_unsent_variables("the run looked for", names, f"--env {printable(names[0])}")
     if paths := _list_paths(run):
-        message = f"the run looked for {some(paths, NAMES_MAX)}, which you have but the job did not"
-        yield ImportantNote(f"{message}, so it may have taken another branch than it does here")
-
-
-def list_missed_lookups(run: ProjectRun, *, has_private_data: bool) -> Iterator[str]:
-    """Yield the same for readers. With private data they get only counts, because a name may come from that data."""
-    for kind, names in (("variable", _list_variables(run)), ("path", _list_paths(run))):
-        if names:
-            subject = plural(len(names), kind) if has_private_data else f"the {kind} {some(names, NAMES_MAX)}"
-            yield f"the run looked for {subject}, which the author's machine has but the job did not"
+        subject = f"the run looked for {some(paths, NAMES_MAX)}"
+        clause = "which the author's machine has but the job did not"
+        yield ReaderNote(
+            f"{subject}, which you have but the job did not, so it may have taken another branch than it does here",
+            f"{subject}, {clause}",
+            f"the run looked for {plural(len(paths), 'path')}, {clause}",
+        )
 
 
 def _list_variables(run: ProjectRun) -> list[str]:
     observed = {name for step in run.steps for name in step.result.unset if not _HARMLESS_VARIABLES.fullmatch(name)}
     sent = {entry.partition("=")[0] for entry in run.task.workspace.environment}
-    return sorted(observed.union(run.list_recorded("variables")).intersection(os.environ) - sent)
+    return sorted(observed.difference(run.list_recorded("variables")).intersection(os.environ) - sent)
 
 
 def _list_paths(run: ProjectRun) -> list[str]:

@@ -25,20 +25,21 @@ from quorate.guest.starter import tool_state
 from quorate.publishing.progress import Progress
 from quorate.publishing.project_record import ProjectRecord
 from quorate.publishing.project_view import SHOWN_FIGURE
-from quorate.publishing.projects.author_results import PRINTED_OUTPUT, compare_file
+from quorate.publishing.projects.author_results import NAMES_MAX, PRINTED_OUTPUT, compare_file
 from quorate.publishing.projects.project_results import ProjectRun
-from quorate.scripts.excluded_files import NEVER_MISSED, has_secret_name, is_tool_directory
+from quorate.scripts.excluded_files import NEVER_MISSED, is_tool_directory
 from quorate.scripts.request import RunRequest
 from quorate.scripts.steps.job_step import split_command
 from quorate.scripts.steps.own_commands import build_own_command, is_notebook
+from quorate.scripts.steps.unsupported_programs import RENDER_VARIABLE
 
-OFFER = "Also run your command outside the sandbox (--plain-run), and compare the results? Your files stay unchanged."
+OFFER = (
+    "A run outside the sandbox (--plain-run) shows whether the bundle has your results. Your files stay unchanged,\n"
+    "but the code can read all of them and use the network, so you must trust it. Run it?"
+)
 LABEL = "plain"
-NAMES_MAX = 12
 DETAILS_SHOWN = 3
 LOG_TAIL_BYTES = 300
-VALUE_CHARACTERS_MIN = 4
-"""A shorter value of a variable occurs in file names by chance."""
 _DECLINED = "declined plain run"
 _CAUSES = {
     "draws random numbers without a seed": ("random", "secret"),
@@ -53,12 +54,13 @@ class PlainComparison(NamedTuple):
 
     `changed` describes the differences of the results that both have, and `complaint` is the last line of a failed
     run's log. Both quote values, so they must never reach readers. An empty description means that the two differ only
-    in dates, metadata and last digits.
+    in dates, metadata and last digits. `shown_figures` are those that the job saved, and a plain run only shows.
     """
 
     changed: Mapping[str, str] = {}
     only_plain: tuple[str, ...] = ()
     only_job: tuple[str, ...] = ()
+    shown_figures: tuple[str, ...] = ()
     causes: tuple[str, ...] = ()
     has_compared_output: bool = True
     failure: str = ""
@@ -72,26 +74,31 @@ class PlainComparison(NamedTuple):
         return found | dict.fromkeys(self.only_job, "only the job wrote it")
 
 
-def require_possible(*, is_array: bool) -> None:
+def require_possible(request: RunRequest, *, is_array: bool) -> None:
     """Raise a UserError or a WorldError if no plain run can be made here."""
     if is_array:
         message = "--plain-run cannot be used with --seeds or --each, because no single command runs all elements"
         raise errors.ContradictoryOptions(message, field="plain-run", fix="omit --plain-run")
+    if RENDER_VARIABLE in request.environment:
+        message = "--plain-run cannot be used with --render-to, because your own command would render another format"
+        fix = "omit --plain-run, or name the format in the document and omit --render-to"
+        raise errors.ContradictoryOptions(message, field="plain-run", fix=fix)
     with _run_protected(OverlaidOrder()):
         pass
 
 
-def offer_plain_run(record: ProjectRecord, ask: Callable[[str], bool] | None) -> bool:
-    """Return whether the author at a terminal wants a plain run. A refusal is remembered for the project."""
-    if ask is None or record.load(_DECLINED, bool):
+def offer_plain_run(request: RunRequest, record: ProjectRecord, offer: Callable[[str], bool | None] | None) -> bool:
+    """Return whether the author at a terminal wants a plain run. A refusal is remembered, but silence is not."""
+    if offer is None or record.load(_DECLINED, bool):
         return False
     try:
-        require_possible(is_array=False)
-    except errors.UnsupportedMachine:
+        require_possible(request, is_array=False)
+    except (errors.ContradictoryOptions, errors.UnsupportedMachine):
         return False
-    if not (is_wanted := ask(OFFER)):
+    answer = offer(OFFER)
+    if answer is False:
         record.store(_DECLINED, True)
-    return is_wanted
+    return bool(answer)
 
 
 @contextlib.contextmanager
@@ -113,9 +120,10 @@ def compare_plain_run(request: RunRequest, run: ProjectRun, record: ProjectRecor
     old = [name for name, file in record.state.files.items() if record.is_own_file(name) or file.equivalent]
     old = [name for name in old if record.state.files[name].step in {step.name for step in run.steps}]
     rewritten = {name_of(path): run.view.tree.files.get(path) for path in run.inputs if name_of(path) in results}
+    variables = {**os.environ, **request.environment}
     order = OverlaidOrder(
         commands=[[*map(os.fsencode, words)] for words in commands],
-        variables=_read_variables(request.environment),
+        variables={os.fsencode(name): os.fsencode(value) for name, value in variables.items()},
         stdin=request.inputs[0],
         # The job's results may be saved already, and would let `make` or a script's cache skip the work.
         hidden=[*map(os.fsencode, {*results, *old, *record.state.folders} - run.input_names)],
@@ -145,15 +153,6 @@ def compare_plain_run(request: RunRequest, run: ProjectRun, record: ProjectRecor
     return comparison._replace(changed={PRINTED_OUTPUT: difference, **comparison.changed})
 
 
-def _read_variables(given: Mapping[str, str]) -> dict[bytes, bytes]:
-    """Return the variables of the author's shell, with those of `--env`."""
-    variables = dict(os.environb)
-    # In the locale C, Python has set this variable for itself (PEP 538), and it would change how R treats text.
-    if variables.get(b"LC_CTYPE") == b"C.UTF-8" and b"LC_CTYPE=" not in Path("/proc/self/environ").read_bytes():
-        del variables[b"LC_CTYPE"]
-    return variables | {os.fsencode(name): os.fsencode(value) for name, value in given.items()}
-
-
 def _describe_failure(step_number: int, end: CommandEnd) -> PlainComparison:
     with end.log.open("rb") as log:
         log.seek(max(0, end.log.stat().st_size - LOG_TAIL_BYTES))
@@ -181,8 +180,8 @@ def _compare_files(
     return PlainComparison(
         changed=changed,
         only_plain=tuple(sorted(map(os.path.relpath, others))),
-        # A job saves the figures that a plain run shows in windows.
         only_job=tuple(name for name in only_job if not SHOWN_FIGURE.fullmatch(name)),
+        shown_figures=tuple(filter(SHOWN_FIGURE.fullmatch, only_job)),
         causes=tuple(cause for cause, kinds in _CAUSES.items() if any(map(run.list_recorded, kinds))),
     )
 
@@ -201,13 +200,15 @@ def _is_result(place: Path) -> bool:
     return not is_temporary and not any(one.name.startswith(".") for one in (place, *folders))
 
 
-def list_remarks(comparison: PlainComparison, *, has_private_data: bool) -> list[str]:
-    """Return what readers are told. The names of the job's results are public anyway, but no value is quoted."""
-    public = [] if has_private_data else list(filter(_may_be_named, comparison.only_plain))
-    only_plain = [some(public, NAMES_MAX)] if public else []
-    if count := len(comparison.only_plain) - len(public):
-        only_plain.append(f"{plural(count, 'file')} that the bundle does not name")
-    return _list_findings(comparison, " and ".join(only_plain), "the author's run without Quorate")
+def list_remarks(comparison: PlainComparison) -> list[str]:
+    """Return what readers are told. The names of the job's results are public anyway, but no value is quoted.
+
+    The plain run can read data that the job never saw. The names of its other files may come from that data, so
+    readers get only their number.
+    """
+    count = len(comparison.only_plain)
+    only_plain = f"{plural(count, 'file')} that the bundle does not have" if count else ""
+    return _list_findings(comparison, only_plain, "the author's run without Quorate")
 
 
 def report_comparison(comparison: PlainComparison, progress: Progress) -> None:
@@ -235,16 +236,13 @@ def _list_findings(comparison: PlainComparison, only_plain: str, subject: str) -
     if lines and comparison.causes:
         lines.append(f"the script {' and '.join(comparison.causes)}, which may explain the differences")
     if not lines:
-        lines.append(f"{subject} gave the same {'printed output and ' if comparison.has_compared_output else ''}files")
-    if similar:
-        lines[-1] += f"; dates, metadata or last digits were ignored in {some(similar, NAMES_MAX)}"
+        files = "other files" if comparison.shown_figures else "files"
+        compared = f"printed output and {files}" if comparison.has_compared_output else files
+        lines.append(f"{subject} gave the same {compared}")
     if not comparison.has_compared_output:
         lines[-1] += "; the printed output was not compared"
+    if comparison.shown_figures:
+        lines[-1] += f"; only the job saved {some(comparison.shown_figures)}, which could not be compared"
+    if similar:
+        lines[-1] += f"; dates, metadata or last digits were ignored in {some(similar, NAMES_MAX)}"
     return lines
-
-
-def _may_be_named(name: str) -> bool:
-    """Return whether readers may see the name of a file that the bundle does not have."""
-    values = (value for value in os.environ.values() if len(value) >= VALUE_CHARACTERS_MIN)
-    is_hidden = any(part.startswith(".") for part in Path(name).parts)  # This includes paths outside the project.
-    return not (is_hidden or has_secret_name(name) or any(value in name for value in values))

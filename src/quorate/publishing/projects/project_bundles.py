@@ -1,7 +1,7 @@
 """Makes the bundle of a project run. It holds the files that the steps have read, and nothing else.
 
 maker = ProjectBundleMaker(path, consent, progress)               # rejects an unusable path before anything runs
-with open_project(request, maker.extend(choices), runner) as project:
+with open_project(request, maker.extend(request, choices), runner) as project:
     made, run = maker.publish_run(project, project.run())         # asks for consent, confirms, signs and writes
 """
 
@@ -69,7 +69,7 @@ from quorate.publishing.project_record import LastBundle, ProjectRecord
 from quorate.publishing.project_view import INLINE_ROOM_BYTES, is_users_file, list_parents
 from quorate.publishing.projects import plain_runs
 from quorate.publishing.projects.array_checks import list_warnings
-from quorate.publishing.projects.author_results import compare_results, report_differences
+from quorate.publishing.projects.author_results import compare_results, report_differences, warn_without_plain_run
 from quorate.publishing.projects.bundle_contents import BundleContents
 from quorate.publishing.projects.confirmation import Mismatch, StepChecker, Verdict
 from quorate.publishing.projects.missed_lookups import list_missed_lookups
@@ -114,11 +114,11 @@ class ProjectBundleMaker(BundleMaker):
         self._describe_large = cache(lambda stamped: describe_large_inputs(dict(stamped)))
         self._wants_plain_run = False
 
-    def extend(self, choices: ProjectChoices) -> ProjectChoices:
+    def extend(self, request: RunRequest, choices: ProjectChoices) -> ProjectChoices:
         """Return the choices, extended with the checks and the excluded files that publishing needs."""
 
         if choices.wants_plain_run:
-            plain_runs.require_possible(is_array=bool(choices.array))
+            plain_runs.require_possible(request, is_array=bool(choices.array))
         self._wants_plain_run = choices.wants_plain_run
 
         def on_drafted(draft: Draft) -> None:
@@ -165,7 +165,7 @@ class ProjectBundleMaker(BundleMaker):
 
     def make(self, request: RunRequest, choices: ProjectChoices, out: Path | None) -> MadeBundle:
         """Run the request without showing its output, publish it, and save its results in `out` if that is given."""
-        with open_project(request, self.extend(choices), LocalRunner(self._progress, out)) as project:
+        with open_project(request, self.extend(request, choices), LocalRunner(self._progress, out)) as project:
             project.record.withheld = self._withheld
             first = project.run()
             if error := error_of(first.draft, first.ran.elements, first.ran.logs[0], out):
@@ -184,7 +184,6 @@ class ProjectBundleMaker(BundleMaker):
         Raises a UserError, a JobError or a WorldError.
         """
         agreed = self._ask_first(project, first)
-        self._offer_plain_run(project, first)
         run, candidate, recipe, verdict = self._confirm_run(project, first)
         (result,) = run.ran.elements
         require_result(result)
@@ -196,7 +195,7 @@ class ProjectBundleMaker(BundleMaker):
         recipe = run_blocking(carry_sources(recipe, contents.private_contents, self._progress))
         self._salts = contents.salts
         earlier = {*verdict.earlier_results, *_find_earlier_results(project, run), *_list_old_outputs(candidate.tree)}
-        remarks, plain_differences = self._compare_with_author(project, run, contents)
+        remarks, plain_differences = self._compare_with_author(project, run)
         has_private_data = bool(contents.private or self._consent.private_names)
         warnings = [*remarks, *_list_reader_warnings(run, has_private_data=has_private_data)]
         steps = contents.list_steps()
@@ -262,26 +261,24 @@ class ProjectBundleMaker(BundleMaker):
         require_consent(files, self._consent.disclosed, self._consent.ask)
         return set(files)
 
-    def _offer_plain_run(self, project: Project, first: ProjectRun) -> None:
-        is_elsewhere = self._consent.is_hosted or first.place.cluster
-        is_array = bool(first.steps[0].folder)
-        if not (self._wants_plain_run or is_elsewhere or is_array):
-            self._wants_plain_run = plain_runs.offer_plain_run(project.record, project.runner.ask)
+    def _compare_with_author(self, project: Project, run: ProjectRun) -> tuple[list[str], dict[str, str]]:
+        """Make the plain run if it is wanted. Return the warnings for readers, and its differences for the author.
 
-    def _compare_with_author(
-        self, project: Project, run: ProjectRun, contents: BundleContents
-    ) -> tuple[list[str], dict[str, str]]:
-        """Make the plain run if it is wanted. Return the warnings for readers, and its differences for the author."""
-        if not self._wants_plain_run:
-            names = some(sorted(project.record.differences), plain_runs.NAMES_MAX)
-            warning = f"the author's own files, which may be from older code, differ from the results {names}"
-            return [warning] if names else [], {}
+        Call this after all other questions, so that the offer takes no answer that is meant for one of them.
+        """
+        is_wanted = self._wants_plain_run
+        if not (is_wanted or self._consent.is_hosted or run.place.cluster or run.steps[0].folder):
+            is_wanted = plain_runs.offer_plain_run(project.request, project.record, project.runner.offer)
+        warnings = list(warn_without_plain_run(project.record, run.ran.elements[0], run.packages))
+        if not is_wanted:
+            return warnings, {}
         self._progress(plain_runs.LABEL, "running your command once outside the sandbox, to compare the results")
         comparison = plain_runs.compare_plain_run(project.request, run, project.record)
         plain_runs.report_comparison(comparison, self._progress)
-        has_private_data = bool(contents.private or self._consent.private_names)
-        remarks = plain_runs.list_remarks(comparison, has_private_data=has_private_data)
-        return [layout.PLAIN_RUN_PREFIX + remark for remark in remarks], comparison.differences
+        remarks = [layout.PLAIN_RUN_PREFIX + remark for remark in plain_runs.list_remarks(comparison)]
+        if comparison.failure:
+            remarks += warnings
+        return remarks, comparison.differences
 
     def _confirm_run(self, project: Project, first: ProjectRun) -> _Attempt:
         """Find the fewest files with which all steps reproduce their outputs, and return that confirmed attempt."""
@@ -460,11 +457,12 @@ def _make_placeholders(view: JobTree, paths: Collection[str], sized: Collection[
 
 
 def _list_reader_warnings(run: ProjectRun, *, has_private_data: bool) -> list[str]:
-    """Return what readers are told about the run. It comes from each ReaderNote of the record and the packing."""
-    notes = run.usual.lanes.packing.warnings if run.usual.lanes else ()
-    shared = RunRecord(run.draft.origin, run.ran.elements).list_reader_warnings()
-    shared += [note.public for note in notes if isinstance(note, ReaderNote)]
-    shared += list_missed_lookups(run, has_private_data=has_private_data)
+    """Return what readers are told about the run. It comes from each ReaderNote that the author has got."""
+    packing = run.usual.lanes.packing.warnings if run.usual.lanes else ()
+    notes = RunRecord(run.draft.origin, run.ran.elements).list_reader_notes()
+    notes += [note for note in packing if isinstance(note, ReaderNote)]
+    notes += list_missed_lookups(run)
+    shared = dict.fromkeys(note.nameless if has_private_data else note.public for note in notes)
     return [*shared, *RunRecord(None, run.ran.elements).compiler_warnings(), *list_warnings(run.steps)]
 
 

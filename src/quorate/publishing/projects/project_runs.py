@@ -68,7 +68,7 @@ from quorate.publishing.projects.array_checks import list_warnings, require_comb
 from quorate.publishing.projects.author_results import report_differences
 from quorate.publishing.projects.figure_files import find_figure_files
 from quorate.publishing.projects.host_checks import require_none_sought
-from quorate.publishing.projects.missed_lookups import list_author_notes
+from quorate.publishing.projects.missed_lookups import list_missed_lookups
 from quorate.publishing.projects.outside_files import offer_copies
 from quorate.publishing.projects.project_lock import open_project_record
 from quorate.publishing.projects.project_packages import ProjectPackages
@@ -206,7 +206,7 @@ class Project:
         if folder := self.offer_outside_files(run, self.runner.ask):
             raise RunAgain(self._used, reason=f"the steps run again with your files in {folder}/")
         self._explain_failure(run)
-        for line in list_author_notes(run):
+        for line in list_missed_lookups(run):
             self.runner.progress("note", line)
         review_old_results(self.record, run, self.runner.out, self.runner.progress)
         self._check_array(run)

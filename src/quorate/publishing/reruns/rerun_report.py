@@ -41,6 +41,7 @@ _FIELD_TITLES = {
     "versions": "Versions",
     "instead": "Substitutes",
     "warning": "Warning",
+    "plain": "Plain run",
     "failed": "Failed processes",
     "earlier": "Earlier results",
     "copies": "Copies",

@@ -12,7 +12,7 @@ import shutil
 from collections.abc import Collection, Iterator
 
 from quorate.files.file_formatting import some
-from quorate.files.user_notes import ReaderNote
+from quorate.files.user_notes import ReaderNote, note_unsent_variables
 from quorate.scripts.user_locale import find_user_locale
 
 _SHELL_VARIABLES = frozenset(
@@ -30,25 +30,29 @@ _DRAWS_IN_AWK = r"\bawk [^|]*\brand\(\)"
 _COLLATES = r"(?m)\b(sort|ls|comm|join)\b(?! -[nghV])|\s[\w./-]*(/\*|\*[\w.])"  # depends on the sort order
 
 
-def list_shell_differences(text: str, sent_variables: Collection[str]) -> Iterator[str]:
+def list_shell_differences(text: str, sent_variables: Collection[str]) -> Iterator[ReaderNote]:
     """Yield the warnings for the text of a job's shell scripts and Makefiles."""
     code = re.sub(_COMMENT, "", text)
     used = set(re.findall(_USE, code)) - set(re.findall(_ASSIGNMENT, code)) - _SHELL_VARIABLES
     if unsent := sorted(name for name in used if name in os.environ and name not in sent_variables):
-        message = f"the script uses the variable {some(unsent)}"
-        public = f"{message}, which the author's machine has but the job did not"
-        yield ReaderNote(f"{message}, which is set here only; --env {unsent[0]} sends it", public)
+        yield note_unsent_variables("the script uses", unsent, f"--env {unsent[0]}")
     if re.search(_UNSORTED_FIND, code):
-        yield "a job lists directories by name, and your disk in an order of its own; `| sort` makes both alike"
+        yield ReaderNote(
+            "a job lists directories by name, and your disk in an order of its own; `| sort` makes both alike",
+            "the job lists directories by name, and the author's disk in an order of its own",
+        )
     if programs := sorted(filter(shutil.which, set(re.findall(_TESTS_PROGRAM, code)))):
-        yield (
-            f"the script tests for the program {some(programs)}; if the job does not have it, it takes another branch "
-            "than here"
+        branch = "if the job does not have it, it takes another branch"
+        yield ReaderNote(
+            f"the script tests for the program {some(programs)}; {branch} than here",
+            f"the script tests for a program that the author has; {branch} than for the author",
         )
     if re.search(_TESTS_PERMISSIONS, code):
-        yield "the script looks at the permissions of files, and a job does not get those of yours"
+        message = "the script looks at the permissions of files, and a job does not get those of"
+        yield ReaderNote(f"{message} yours", f"{message} the author's")
     if re.search(_DRAWS_IN_AWK, code):
-        yield "a job's awk is GNU awk, and any other awk draws other random numbers"
+        message = "a job's awk is GNU awk, and any other awk draws other random numbers"
+        yield ReaderNote(message, message)
     collation = find_user_locale("LC_COLLATE")
     is_chosen = re.search(r"\bLC_(ALL|COLLATE)=(C|POSIX)\b", code)
     if not re.match(r"(C|POSIX)\b", collation) and not is_chosen and re.search(_COLLATES, code):
