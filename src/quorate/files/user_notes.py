@@ -7,6 +7,8 @@ from collections.abc import Sequence
 from quorate.files.file_formatting import plural, some
 
 VARIABLES_SHOWN = 8
+LACKED_BY_JOB = "which the job lacked but the machine that made the bundle has"
+"""Ends a warning for readers. That machine is not the author's own if the bundle was made with `--on`."""
 
 
 class ProgressNote(str):
@@ -57,11 +59,10 @@ class ReaderNote(ImportantNote):
 def note_unsent_variables(lead: str, names: Sequence[str], option: str) -> ReaderNote:
     """Return the note on variables that only this machine has. `lead` begins it, and `option` would send them."""
     subject = f"{lead} the variable {some(names, VARIABLES_SHOWN)}"
-    clause = "which the author's machine has but the job did not"
     return ReaderNote(
         f"{subject}, which is set here only; {option} sends it",
-        f"{subject}, {clause}",
-        f"{lead} {plural(len(names), 'variable')}, {clause}",
+        f"{subject}, {LACKED_BY_JOB}",
+        f"{lead} {plural(len(names), 'variable')}, {LACKED_BY_JOB}",
     )
 
 

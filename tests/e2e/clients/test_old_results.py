@@ -11,7 +11,7 @@ from quorate.cli.jobs import streamed_output
 from quorate.cli.terminal import confirmation as terminal
 from quorate.execute.native.engine import NativeScripts
 from quorate.model.runs.trap import RunStatus
-from quorate.publishing.projects import confirmation
+from quorate.publishing.projects import probes
 
 pytestmark = pytest.mark.slow
 
@@ -195,15 +195,16 @@ def test_an_old_result_among_many_inputs_is_found(author):
     author.refuse("a.py", "a.py uses site-z.txt if it exists")
 
 
-def test_inputs_for_which_no_time_is_left_are_counted_and_readers_get_their_names(author, monkeypatch):
-    monkeypatch.setattr(confirmation, "list_further_probes", lambda run, probe: [])
-    write_sites()
-    assert "the search for old results left out 2 inputs" in author.publish("a.py").err
-    assert "not tested for being old results: site-" in author.ask_reader("verify").out
+def test_inputs_that_get_no_probe_of_their_own_are_counted_and_readers_get_their_names(author, monkeypatch):
+    monkeypatch.setattr(probes, "FURTHER_PROBES_MAX", 3)
+    write({f"site_{number:02}.csv": "1" for number in range(20)})
+    write({"a.py": 'print(sum(int(open(f"site_{number:02}.csv").read()) for number in range(20)))'})
+    assert "the search for old results left out 11 inputs" in author.publish("a.py").err
+    assert "not tested for being old results: site_" in author.ask_reader("verify").out
 
 
 @pytest.mark.parametrize("agrees", [False, True])
-def test_the_author_is_asked_once_and_before_any_further_run(author, starts, monkeypatch, agrees):
+def test_the_author_is_asked_once_and_before_the_confirmation(author, starts, monkeypatch, agrees):
     asked_after = []
 
     def ask(question):
@@ -215,7 +216,7 @@ def test_the_author_is_asked_once_and_before_any_further_run(author, starts, mon
     monkeypatch.setattr(terminal, "asker", lambda **_: ask)
     write({"a.py": 'print(open("eggs.txt").read())', "eggs.txt": "4", ".gitignore": "eggs.txt"})
     done = author.attempt(f"run --bundle {BUNDLE} a.py")
-    assert (asked_after, done.code == 0, len(starts) > 1) == ([1], agrees, agrees)
+    assert (asked_after, done.code == 0, len(starts) > 2) == ([2], agrees, agrees)  # after a run and a probe
 
 
 def test_without_a_terminal_only_the_doubtful_file_is_probed_before_the_refusal(author, starts):
@@ -225,16 +226,28 @@ def test_without_a_terminal_only_the_doubtful_file_is_probed_before_the_refusal(
     assert starts == [True, False]
 
 
-def test_an_ignored_cache_that_the_bundle_computes_needs_no_consent(author):
+@pytest.mark.parametrize("has_terminal", [False, True])
+def test_an_ignored_cache_that_the_bundle_computes_needs_no_consent(author, monkeypatch, has_terminal):
+    if has_terminal:
+        monkeypatch.setattr(terminal, "asker", lambda **_: lambda question: False)
     source = 'import os\nif not os.path.exists("sum.txt"):\n    open("sum.txt", "w").write("4")\nopen("sum.txt").read()'
     write({"a.py": source, "sum.txt": "4", ".gitignore": "sum.txt"})
     author.publish("a.py")
     assert (list(read_bundle("in/")), read_bundle("out/")) == (["a.py"], {"sum.txt": b"4"})
 
 
-def test_redirected_output_comes_only_from_the_run_that_counts(author, monkeypatch):
+def test_redirected_output_of_a_bundle_comes_only_from_the_run_that_counts(author, monkeypatch):
     monkeypatch.setattr(streamed_output, "HOLD_S", 0)
     source = 'import os\nname = open("name.txt").read()\nprint(os.path.exists(name) and open(name).read())'
     write({"a.py": source, "name.txt": "../eggs", "../eggs": "4"})
-    done = author.run("run --save --send-needed a.py")
+    done = author.publish("--send-needed --disclose ../eggs a.py")
     assert (done.out, bool(read_field(done, "again"))) == ("4\n", True)
+
+
+def test_a_saved_command_prints_into_a_pipe_while_it_runs(author, monkeypatch):
+    releases = []
+    release = streamed_output.OutputStreamer.release
+    monkeypatch.setattr(streamed_output, "HOLD_S", 0)
+    monkeypatch.setattr(streamed_output.OutputStreamer, "release", lambda live: releases.append(release(live)))
+    write({"a.py": 'print("begun", flush=True)\nsum(range(50_000_000))'})
+    assert (author.run("run --save a.py").out, len(releases)) == ("begun\n", 1)

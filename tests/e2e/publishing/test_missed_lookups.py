@@ -5,6 +5,7 @@ from tests.support.programs.projects import open_author, read_bundle
 from tests.support.programs.scripts import write
 
 from quorate.files.user_cache import cache_folder
+from quorate.publishing.projects import missed_lookups
 
 pytestmark = pytest.mark.slow
 
@@ -15,7 +16,7 @@ ctypes.CDLL(None).getenv(b"STUDY_SENT")
 ctypes.CDLL(None).getenv(b"STUDY_ABSENT")
 eval("os.getenv('STUDY_MODE')", {"os": os, "__file__": "/usr/lib/library.py"})
 shutil.get_terminal_size()
-for name in (b"~/.study.ini", b"~/.absent.ini", b"~/.cache"):
+for name in (b"~/.aws/config", b"~/.absent.ini", b"~/.cache", b"/usr/share/doc"):
     ctypes.CDLL(None).access(os.path.expanduser(name), 0)
 print("done")
 """
@@ -39,13 +40,16 @@ def test_variables_and_paths_that_only_the_author_has_are_named_without_values(a
     monkeypatch.setenv("STUDY_SENT", "1")
     monkeypatch.setenv("XDG_CACHE_HOME", str(cache_folder().parent))  # the runtime must not move with HOME
     monkeypatch.setenv("HOME", str(tmp_path / "home"))
-    write({"a.py": LOOKUPS, "../home/.study.ini": "", "../home/.cache/entry": ""})
+    write({"a.py": LOOKUPS, "../home/.aws/config": "", "../home/.cache/entry": ""})
 
     told = " ".join(author.publish("--env STUDY_SENT a.py").err.split())
 
-    for text in (told, read_warnings(author)):
+    warnings = read_warnings(author)
+    assert "/usr/share/doc, ~/.aws/config, which you have" in told
+    assert "the readers of a bundle are told" in told
+    assert "/usr/share/doc and 1 other path, which the job lacked but the machine that made the bundle has" in warnings
+    for text in (told, warnings):
         assert "looked for the variable STUDY_DRAWS, STUDY_MODE, which" in text
-        assert "~/.study.ini, which" in text
         assert "~/.cache" not in text
         assert "confidential" not in text
     assert not any(b"confidential" in content for content in read_bundle().values())
@@ -60,6 +64,28 @@ def test_readers_get_only_a_count_if_a_name_may_come_from_withheld_data(author):
 
     assert "the run looked for 1 variable, which" in read_warnings(author)
     assert not any(b"STUDY_MODE" in content for content in read_bundle().values())
+
+
+def test_with_withheld_data_the_variables_of_a_shell_script_are_counted_too(author):
+    write({"run.sh": 'read -r key < key.txt\necho "${STUDY_MODE:-plain}"', "key.txt": "7\n"})
+
+    assert "the variable STUDY_MODE" in author.publish("--withhold key.txt --disclose stdout run.sh").err
+
+    warnings = read_warnings(author)
+    assert "the script uses 1 variable, which" in warnings
+    assert "STUDY_MODE" not in warnings
+
+
+def test_settings_that_only_resemble_harmless_ones_are_reported():
+    settings = ["TERMINATION_TOL", "TERMS_FILE", "COLORADO_DATA", "COLOR_THRESHOLD", "LESSON_ID", "INCOME_PROXY"]
+    usual = ["TERM", "NO_COLOR", "LESSOPEN", "https_proxy"]
+    assert list(filter(missed_lookups._HARMLESS_VARIABLES.fullmatch, settings + usual)) == usual
+    assert list(filter(missed_lookups._HARMLESS_PATHS.fullmatch, ["/tmp/params.json", "/tmp"])) == ["/tmp"]
+
+
+def test_a_path_with_a_secret_name_is_private_even_if_it_is_not_hidden():
+    paths = ["/srv/keys/id_rsa", "/srv/table.csv"]
+    assert list(map(missed_lookups._is_private, paths)) == [True, False]
 
 
 def test_conda_prefix_leads_to_the_packages_of_the_job(author):

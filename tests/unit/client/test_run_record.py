@@ -81,7 +81,10 @@ def test_readers_learn_that_a_listing_lacked_a_private_package_but_not_its_name(
     record = RunRecord(origin, [Element(0, "success", 0, b"", record=b"sought_packages\0listing\0")])
     assert b"lacked your gauge-tide" in msgspec.json.encode(record.notes())
     (note,) = record.list_reader_notes()
-    assert note.public == "the script searched all installed packages, and the job lacked 1 of the author's"
+    assert note.public == (
+        "the script searched all installed packages, and the job lacked 1 of the author's, "
+        "so the result may differ from the author's own"
+    )
 
 
 @pytest.mark.parametrize(

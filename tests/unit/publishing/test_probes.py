@@ -14,7 +14,6 @@ from quorate.files.job_paths import job_folders
 from quorate.model.runs.large_files import LocalFile
 from quorate.model.runs.trap import RunStatus
 from quorate.publishing.projects.probes import (
-    SERIES_FILES_MIN,
     SINGLE_PROBES_MAX,
     judge_probe,
     list_further_probes,
@@ -106,11 +105,10 @@ def test_a_large_result_is_compared_by_its_content(tmp_path):
         require_reproduced(step, ["fit.csv"], with_record({"fit.csv": b"2"}))
 
 
-def test_the_parts_of_a_mixed_group_begin_with_the_rarest_type_and_a_series_is_first_hidden_together():
-    series = [f"raw/{number:02}.csv" for number in range(SINGLE_PROBES_MAX + SERIES_FILES_MIN)]
+def test_each_part_of_a_mixed_group_is_hidden_alone_and_the_rarest_type_comes_first():
+    series = [f"raw/{number:02}.csv" for number in range(30)]
     files = dict.fromkeys([*series, "sum.pkl"], "1")
     run, probes = make_probes(files, read=files)
     (mixed,) = (probe for probe in probes if probe.choice.parts)
-    first, *inner, last = series[SINGLE_PROBES_MAX:]
     hidden = [list(probe.choice.files) for probe in list_further_probes(run, mixed)]
-    assert hidden == [["sum.pkl"], [first], [last], inner, *([path] for path in inner)]
+    assert hidden == [["sum.pkl"], *([path] for path in series[SINGLE_PROBES_MAX:])]

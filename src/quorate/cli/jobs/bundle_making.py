@@ -140,7 +140,7 @@ def run_steps(
     if options.away:
         with holding_notes(), open_project(request, choices, runner) as project:
             return _run_at_providers(project, options, where, output)
-    if result_options.bundle or not hosted:  # a host's pipe leads to the user, who watches the run
+    if result_options.bundle and not hosted:  # A host's pipe leads to the user, who watches the run.
         runner.live.wait_for_end()
     maker = None
     if result_options.bundle:

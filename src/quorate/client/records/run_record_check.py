@@ -285,7 +285,8 @@ class RunRecord:
             yield ReaderNote(f"{message}; {fix}", public)
         elif absent and "listing" in self._of("sought_packages"):
             message = "the script searched all installed packages, and the job lacked"
-            public = f"{message} {len(absent):,} of the author's"  # their names may be private
+            # Readers get only the number, because the names may be private.
+            public = f"{message} {len(absent):,} of the author's, so the result may differ from the author's own"
             yield ReaderNote(f"{message} your {some(absent, 3)}; {fix}", public)
 
     def _list_machine_notes(self, in_python: bool) -> Iterator[str]:

@@ -78,6 +78,8 @@ from quorate.scripts.languages.launchers import LAUNCHER_SUFFIX
 UNREAD_FILES_MAX = 100
 UNREAD_BYTES_MAX = 64 * MIB
 """Limits on the withheld files that no step has read, but whose data is still searched for in the public files."""
+UNPROBED_NAMES_MAX = 5
+"""More untested inputs are only counted, because they are usually ordinary data for which no time was left."""
 
 
 class BundleContents:
@@ -343,13 +345,8 @@ class BundleContents:
             return tuple(dict.fromkeys((*self._newly_public, *map(withholding.name_output, paths), *printed)))
         return None
 
-    def announce(
-        self, report: RunReport, changed: Sequence[str] | None, skipped: Collection[str], progress: Progress
-    ) -> None:
-        """Report what becomes public, what stays private, what has changed, and which warnings readers will see.
-
-        The `skipped` inputs were too many to probe. Nothing points to any of them, so they are only counted.
-        """
+    def announce(self, report: RunReport, changed: Sequence[str] | None, progress: Progress) -> None:
+        """Report what becomes public, what stays private, what has changed, and which warnings readers will see."""
         code = [path for path in self._public_inputs if is_code(path)]
         data = [path for path in self._public_inputs if not is_code(path)]
         outputs = [path for path in self._public_outputs if path not in self._public_inputs]
@@ -386,20 +383,19 @@ class BundleContents:
                 "failed",
                 ImportantNote(f"{some(commands, 3)}; readers are told, because a result may be missing or old"),
             )
+        unprobed = report.unprobed
+        if len(unprobed) > UNPROBED_NAMES_MAX:
+            progress("note", f"the search for old results left out {plural(len(unprobed), 'input')}; readers are told")
+            unprobed = ()
         for paths, what in (
             (
                 report.earlier_results,
                 "may be a result of an earlier run; if so, move it away or add the step that writes it",
             ),
-            (
-                [path for path in report.unprobed if path not in skipped],
-                "could not be tested for being an old result; --file says that it is an input",
-            ),
+            (unprobed, "could not be tested for being an old result; --file says that it is an input"),
         ):
             if paths:
                 progress("note", ImportantNote(f"readers are told that {some([*map(name_of, paths)])} {what}"))
-        if skipped:
-            progress("note", f"the search for old results left out {plural(len(skipped), 'input')}; readers are told")
 
     def _withhold_matches(self, name: str, record: ProjectRecord, out: Path | None) -> bool:
         """Withhold the files that the name matches, and return whether there is such a file.

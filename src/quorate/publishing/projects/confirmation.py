@@ -77,8 +77,7 @@ class Verdict(NamedTuple):
     """The findings of the confirmations and probes.
 
     `reproduced` has the user's files that a step rewrites with the same bytes if they are absent. `earlier_results` are
-    other inputs that a step can write, and `unprobed` are the inputs for which the probes were inconclusive.
-    The `skipped` inputs got no probe of their own, because there were too many.
+    other inputs that a step can write, and `unprobed` are the inputs whose probes were inconclusive or were not run.
     """
 
     mismatch: Mismatch | None
@@ -86,7 +85,6 @@ class Verdict(NamedTuple):
     is_confirmed: bool = False
     earlier_results: frozenset[str] = frozenset()
     unprobed: frozenset[str] = frozenset()
-    skipped: frozenset[str] = frozenset()
 
 
 class _Confirmation(NamedTuple):
@@ -218,10 +216,9 @@ class _Prober:
         divided = {one.key for one in mixed}
         decisive = [*(one for one in probes if one.key not in divided), *further]
         earlier = self._list_files(decisive, "earlier result")
-        unknown = self._list_files(decisive, "unknown") - earlier
         tested = {path for one in further if self._recall(one) for path in one.choice.files}
-        skipped = self._list_files(mixed, "unknown") - tested - earlier - unknown
-        return Verdict(None, frozenset(self.reproduced), True, earlier, unknown, skipped)
+        unprobed = self._list_files(decisive, "unknown") | (self._list_files(mixed, "unknown") - tested)
+        return Verdict(None, frozenset(self.reproduced), True, earlier, unprobed - earlier)
 
     async def run_new(self, probes: Sequence[Probe], deadline_s: float = math.inf) -> None:
         """Run the probes that have no stored finding."""

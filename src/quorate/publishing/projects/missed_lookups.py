@@ -1,4 +1,4 @@
-"""Names the variables and paths that a run looked for in vain, and that exist on the author's machine.
+"""Names the variables and paths that a run looked for in vain, and that exist on the machine that started the run.
 
 With them, the run might have taken another branch. The lookups come from the observation of all processes, so they
 include those of libraries. Nothing here reads the value of a variable or the content of a file.
@@ -13,22 +13,26 @@ from pathlib import Path
 
 from quorate.execute.native.edition_starter import settings_of
 from quorate.files.file_formatting import plural, printable, some
-from quorate.files.user_notes import ReaderNote, note_unsent_variables
+from quorate.files.user_notes import LACKED_BY_JOB, ReaderNote, note_unsent_variables
 from quorate.publishing.projects.project_results import ProjectRun
+from quorate.scripts.excluded_files import has_secret_name
 
 NAMES_MAX = 8
 _HARMLESS_VARIABLES = re.compile(
     "|".join(
         (
-            # The terminal, the desktop and the account.
-            r"TERM\w*|COLUMNS|LINES|\w*COLOR\w*|\w*DISPLAY|XDG_\w+|DBUS_\w+|\w*DESKTOP\w*|SSH_\w+|TMUX\w*|VSCODE_\w+",
-            r"\w*PAGER|EDITOR|VISUAL|BROWSER|LESS\w*|SHELL|SHLVL|PS1|_|USER|USERNAME|LOGNAME|HOSTNAME|CI",
+            # The terminal, the desktop and the account. A loose pattern would hide a setting such as COLOR_THRESHOLD.
+            r"TERM|TERMINFO(_DIRS)?|TERM_PROGRAM(_VERSION)?|TERMCAP|COLUMNS|LINES|TMUX(_PANE)?|VSCODE_\w+",
+            r"(NO|FORCE)_COLOR|COLORTERM|COLORFGBG|CLICOLOR(_FORCE)?|(LS|GREP|GCC|PYTHON)_COLORS",
+            r"(WAYLAND_)?DISPLAY|DESKTOP_SESSION|GNOME_DESKTOP_SESSION_ID|XDG_\w+|DBUS_\w+|SSH_\w+",
+            r"(MAN|GIT_)?PAGER|EDITOR|VISUAL|BROWSER|LESS(OPEN|CLOSE)?|SHELL|SHLVL|PS1|_",
+            r"USER|USERNAME|LOGNAME|HOSTNAME|CI",
             # A job has its own directories, locale and time zone. Other notes say where those matter.
             r"HOME|PATH|PWD|OLDPWD|TMP|TEMP|TMPDIR|\w*CACHE_?DIR|LANG|LANGUAGE|LC_\w+|TZ|TZDIR|QUORATE_\w+",
             # These lead to the packages, which the job has in another place.
             r"_?(CONDA|MAMBA|PIXI|PIP|UV|PYENV|RENV)_\w+|VIRTUAL_ENV\w*|PYTHONPATH|R_LIBS\w*|LD_LIBRARY_PATH",
             # A job has no network, and a fixed number of cores.
-            r"(?i:\w+_proxy)|\w*SSL_\w+|\w+_CA_(BUNDLE|CERTS)|\w+_(NUM|MAX)_THREADS",
+            r"(?i:(https?|ftp|all|no)_proxy)|(OPEN)?SSL_\w+|\w+_CA_(BUNDLE|CERTS)|\w+_(NUM|MAX)_THREADS",
             r"PYTHON(UNBUFFERED|DONTWRITEBYTECODE|NOUSERSITE|STARTUP|FAULTHANDLER)|RUST_BACKTRACE",
         )
     )
@@ -42,8 +46,8 @@ _HARMLESS_PATHS = re.compile(
             r"/etc/([\w.-]*[-_](release|version|id)|host\w*(\.conf)?|(nsswitch|resolv|gai)\.conf|ld\.so\..*)",
             r".*/(ssl|pki|ca-certificates|selinux|locale|zoneinfo|localtime|timezone|\.?terminfo|\.?inputrc)(/.*)?",
             r".*/(\.?mime\.types|mime|\.?fonts|fontconfig|X11)(/.*)?",
-            # Caches, temporary files, and the directories that libraries search for their settings.
-            r"(/tmp|/var/tmp|/var/cache|/run|~/\.cache|.*/__pycache__)(/.*)?",
+            # Caches, and the directories in which libraries search for settings or keep temporary files.
+            r"(/var)?/tmp|(/var/cache|/run|~/\.cache|.*/__pycache__)(/.*)?",
             r"/usr(/local)?(/share|/etc)?|/var|~/\.(config|local|local/share)|~/\.local/(bin|lib)(/.*)?",
         )
     )
@@ -55,13 +59,25 @@ def list_missed_lookups(run: ProjectRun) -> Iterator[ReaderNote]:
     if names := _list_variables(run):
         yield note_unsent_variables("the run looked for", names, f"--env {printable(names[0])}")
     if paths := _list_paths(run):
-        subject = f"the run looked for {some(paths, NAMES_MAX)}"
-        clause = "which the author's machine has but the job did not"
+        message = f"the run looked for {some(paths, NAMES_MAX)}, which you have but the job did not"
         yield ReaderNote(
-            f"{subject}, which you have but the job did not, so it may have taken another branch than it does here",
-            f"{subject}, {clause}",
-            f"the run looked for {plural(len(paths), 'path')}, {clause}",
+            f"{message}, so it may have taken another branch than here; the readers of a bundle are told",
+            _describe_paths(paths, public=[path for path in paths if not _is_private(path)]),
+            _describe_paths(paths, public=[]),
         )
+
+
+def _describe_paths(paths: list[str], public: list[str]) -> str:
+    """Return the warning for readers, which names the `public` paths and counts the others."""
+    subjects = [some(public, NAMES_MAX)] if public else []
+    if count := len(paths) - len(public):
+        subjects.append(plural(count, "other path" if public else "path"))
+    return f"the run looked for {' and '.join(subjects)}, {LACKED_BY_JOB}"
+
+
+def _is_private(path: str) -> bool:
+    """Return whether the mere existence of the path may be private, like that of `~/.aws/credentials`."""
+    return any(part.startswith(".") or has_secret_name(part) for part in Path(path).parts)
 
 
 def _list_variables(run: ProjectRun) -> list[str]:
@@ -72,7 +88,7 @@ def _list_variables(run: ProjectRun) -> list[str]:
 
 def _list_paths(run: ProjectRun) -> list[str]:
     """Return the missed paths that exist here. Those in the project do not count, because a job sees all of the
-    project except what was hidden on purpose, such as old results."""
+    project except what was hidden on purpose, such as old results and files with secret names."""
     settings = settings_of(run.task.workspace)
     found = set()
     for path in {path for step in run.steps for path in step.result.missing}:

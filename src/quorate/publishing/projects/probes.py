@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import hashlib
 import os
-import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
 from typing import Literal, NamedTuple, TypeAlias
@@ -38,8 +37,6 @@ SINGLE_PROBES_MAX = 6
 """This many inputs of each step are hidden one at a time, newest first. One more probe hides all the rest."""
 FURTHER_PROBES_MAX = 100
 """If the step fails without all the rest, at most this many further probes hide those files separately."""
-SERIES_FILES_MIN = 12
-"""A *series* has at least this many files whose names differ only in their numbers. One loop usually reads them all."""
 CODE_PROBES_MAX = 3
 FOLDER_PROBES_MAX = 4
 EXTRA_MS = 60_000
@@ -131,23 +128,10 @@ def list_further_probes(run: ProjectRun, probe: Probe) -> Iterator[Probe]:
     """Yield probes for the parts of an inconclusive mixed group. Time may run out, so the order matters.
 
     The rarest types of file come first: a cache among many raw data files usually has another directory or suffix.
-    The inner files of a series are first hidden together, like listed files, and then separately while time remains.
     """
-    series: dict[str, list[tuple[str, ...]]] = {}
-    for part in probe.choice.parts:
-        series.setdefault(re.sub(r"\d+", "0", part[0]), []).append(part)
-    groups: list[tuple[str, ...]] = []
-    inner: list[tuple[str, ...]] = []
-    for parts in series.values():
-        if len(parts) < SERIES_FILES_MIN:
-            groups += parts
-        else:  # The ends are the likeliest exceptions, because each file may be computed from the one before.
-            groups += [parts[0], parts[-1], tuple(path for part in parts[1:-1] for path in part)]
-            inner += parts[1:-1]
-    counts = Counter(_kind_of(group[0]) for group in groups)
-    groups.sort(key=lambda group: counts[_kind_of(group[0])])
-    chosen = (groups + inner)[:FURTHER_PROBES_MAX]
-    return _build_probes(run, probe.step, [_Choice(group, "data") for group in chosen])
+    counts = Counter(_kind_of(part[0]) for part in probe.choice.parts)
+    chosen = sorted(probe.choice.parts, key=lambda part: counts[_kind_of(part[0])])[:FURTHER_PROBES_MAX]
+    return _build_probes(run, probe.step, [_Choice(part, "data") for part in chosen])
 
 
 def _describe_states(run: ProjectRun, step: StepRun) -> dict[str, object]:

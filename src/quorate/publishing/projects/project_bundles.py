@@ -203,7 +203,7 @@ class ProjectBundleMaker(BundleMaker):
             failed=tuple(_list_failures(run, is_private=contents.log is None))[: layout.FAILED_PROCESSES_MAX],
             placeholders=tuple(sorted(candidate.placeholders)),
             earlier_results=tuple(sorted(earlier)),
-            unprobed=tuple(sorted(verdict.unprobed | verdict.skipped)),
+            unprobed=tuple(sorted(verdict.unprobed)),
             changed_versions=list_version_changes(run.usual.lanes.packing.warnings if run.usual.lanes else ()),
             warnings=tuple(line[: layout.REMARK_CHARACTERS_MAX] for line in warnings[: layout.REMARKS_MAX]),
             instructions=run_blocking(recall_instructions(run.place)),
@@ -216,7 +216,7 @@ class ProjectBundleMaker(BundleMaker):
         changed = contents.list_changes(
             Path(os.fsdecode(state.last_bundle.place)) if state.last_bundle and is_new else self._path
         )
-        contents.announce(report, changed, verdict.skipped, self._progress)
+        contents.announce(report, changed, self._progress)
         if name_used_sandbox(run.place) == TRACER:
             message = "the tracer made this bundle, and it answers a few rare system calls unlike most readers' sandbox"
             self._progress("note", f"{message}; if you can, rerun it once on a machine with user namespaces")
@@ -253,10 +253,9 @@ class ProjectBundleMaker(BundleMaker):
         files = contents.list_doubtful(self._consent)
         names = {file.name for file in files if file.source}
         paths = {path for path in run.inputs if name_of(path) in names}
-        # An ignored file is often a cache that the bundle computes itself. Without a terminal, a refusal would stop a
+        # An ignored file is often a cache that the bundle computes itself. A question or a refusal would then stop a
         # command that needs no consent, so the probes of these files alone come first.
-        needs_probes = paths and self._consent.ask is None
-        if needs_probes and run_blocking(self._checker.finds_results(run, recipe, project.record, paths)):
+        if bool(paths) and run_blocking(self._checker.finds_results(run, recipe, project.record, paths)):
             return set()
         require_consent(files, self._consent.disclosed, self._consent.ask)
         return set(files)
