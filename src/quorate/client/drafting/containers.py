@@ -42,6 +42,7 @@ from quorate.execute.containers.task import (
     INLINE_ENTRIES_MAX,
     INLINE_UNPACKED_BYTES_MAX,
     PINNED_PROCESSOR,
+    SHIM_EDITIONS,
     START_VARIABLE,
     LargeImage,
     container_entry,
@@ -152,11 +153,11 @@ def _list_entries(image: CheckedImage, program: str, folder: str, *, is_pinned: 
     if not (image.tree.needs_version_3 or program.startswith("/tmp/")):
         versions += [2] if image.is_large else [2, 1]
     has_workdir = bool(folder) and not folder.startswith("/tmp/")
-    kinds = {PINNED_CONTAINER: pins_digest(), CONTAINER: b""} if is_pinned else {CONTAINER: b""}
     found = []
-    for kind, pins in kinds.items():
+    for kind in (PINNED_CONTAINER, CONTAINER) if is_pinned else (CONTAINER,):
         for version in versions:
             in_workdir = has_workdir and version == 1
+            pins = pins_digest(SHIM_EDITIONS[version]) if kind == PINNED_CONTAINER else b""
             entry = container_entry(image.settings.processor, in_workdir=in_workdir, version=version, pins=pins)
             found.append((kind, entry))
     others = (name for name in image.disk_bytes if name != image.settings.processor)

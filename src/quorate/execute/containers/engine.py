@@ -25,6 +25,7 @@ from quorate.execute.containers.task import (
     IN_WORKDIR,
     INLINE_UNPACKED_BYTES_MAX,
     PINNED_PROCESSOR,
+    SHIM_EDITIONS,
     START_VARIABLE,
     ContainerTask,
     container_entry,
@@ -249,7 +250,8 @@ def container_command(task: ContainerTask, image: ImageUnpacked) -> JailCommand:
         message = f"the image has its own /{PRELOAD}, which Quorate needs to make the run repeatable"
         raise InvalidField(message, field=FIELD, fix="build the image without it")
     given = msgspec.msgpack.encode((command.argv, command.environment, command.stdin, command.files))
-    return pinned(command, vary_seed(digest("container random", task.digest, given), task.workspace))
+    seed = vary_seed(digest("container random", task.digest, given), task.workspace)
+    return pinned(command, seed, SHIM_EDITIONS[task.version])
 
 
 class ContainerTrial(NamedTuple):
@@ -270,7 +272,8 @@ def trials(image: bytes, processor: str) -> list[ContainerTrial]:
     cases = [(script, version, b"") for version, script in scripts.items()]
     if processor == PINNED_PROCESSOR:
         cases += [(IS_PINNED, 1, pins_digest())]
-        cases += [(f"{IS_PINNED} && {script}", version, pins_digest()) for version, script in scripts.items()]
+        for version, script in scripts.items():
+            cases.append((f"{IS_PINNED} && {script}", version, pins_digest(SHIM_EDITIONS[version])))
     found = []
     for script, version, pins in cases:
         in_workdir = version == 1 and IN_IMAGE_FOLDER in script

@@ -2,8 +2,8 @@
 
 An entry has a version. Version 1 has no flag, and runs as in release 0.5.0. Version 2 (flag `v2`) gives the run a user
 name and a scratch /var/tmp, and allows a large image. Version 3 (flag `v3`) adds a writable root, large inputs, data
-sets and large results. An entry of version 2 or later is called *revised*. Members of a vote must behave alike, so a
-released version never changes, and a job needs providers that offer its entry.
+sets and large results, and has a newer shim. An entry of version 2 or later is called *revised*. Members of a vote must
+behave alike, so a released version never changes, and a job needs providers that offer its entry.
 """
 
 from __future__ import annotations
@@ -19,6 +19,8 @@ from quorate.model.units import MIB, Hash
 
 IN_WORKDIR = "workdir"  # the flag for a run in the image's WORKDIR
 VERSION_FLAGS = {1: "", 2: "v2", 3: CONTAINER_V3}
+SHIM_EDITIONS = {1: 1, 2: 1, 3: 5}
+"""The determinism shim of each version. The first shim misreads the dates of files on a disk or in an overlay."""
 IMAGE_PATH = PACKAGES + "image"
 """The name of a large image in its data set. The program does not see it."""
 START_VARIABLE = "PWD"

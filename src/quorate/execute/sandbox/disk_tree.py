@@ -30,7 +30,7 @@ OVERLAY_HOSTS = ("ext4", "xfs", "btrfs")
 """The types on which every kernel can keep the changes of an overlay, such as a container's writable root."""
 LATEST_TIME_NS = (2**33 + 2**32) * 10**9 + 1
 """A timestamp that the disk must support. The determinism shim shifts the times that a job sets into the far future
-(SHIFT_S in `determinism/c/status.c`)."""
+(SHIFT_S in `determinism/c/shim.h`)."""
 _STATFS_WORDS = 15  # the size of `struct statfs`, in longs
 _TMPFS = 0x01021994  # TMPFS_MAGIC
 

@@ -19,7 +19,7 @@ from quorate.model.runs.workspace import FILES_MAX, RunFile, files_bytes, path_p
 
 _SET_BY_SHIM_NS = 2**32 * 10**9
 """File times after this one were set by a program: the shim shifts those by twice as much (SHIFT_S in its
-`status.c`)."""
+`shim.h`)."""
 
 
 class FilesLeft(NamedTuple):

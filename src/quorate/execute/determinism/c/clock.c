@@ -157,7 +157,7 @@ static int64_t reading(clockid_t clock, void *caller) {
     if (is_library(caller)) /* allocators read the coarse clock in the background */
         return origin_ns(clock) + library_reading(is_wall(clock), clock == CLOCK_MONOTONIC_COARSE ? 0 : MICROSECOND);
     const char *module = running_module();
-    bool is_own = module && is_wall(clock) && is_own_reading(module);
+    bool is_own = module && is_wall(clock) && !settings()->has_image && is_own_reading(module);
     thread.last_reading_ns = module ? program_reading(module, is_own) : job()->elapsed_ns;
     if (is_own)
         note_own_reading(origin_ns(clock) + thread.last_reading_ns + thread.parent_lead_ns);
@@ -314,7 +314,7 @@ static void in_child(void) {
 
 ON_LOAD void begin(void) {
     /* The elements of an array start at the same time, and scripts use the time to tell their runs apart. */
-    if (atomic_compare_exchange_strong(&job()->main_process, &(int32_t){0}, getpid()))
+    if (atomic_compare_exchange_strong(&job()->main_process, &(int32_t){0}, getpid()) && !settings()->has_image)
         job()->wall_lead_ns = clock_lead_of(&settings()->seed);
     is_main_process = job()->main_process == getpid();
     __register_atfork(NULL, NULL, in_child, NULL);

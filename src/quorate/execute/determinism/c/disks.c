@@ -5,35 +5,75 @@
 #include <sys/statfs.h>
 
 #define TMPFS_MAGIC 0x01021994
+#define OVERLAY_MAGIC 0x794c7630
 #define DISK_BYTES (1L << 40)
 #define DISK_ENTRIES (1L << 20)
 /* What one entry adds to the size of a folder in memory. An empty folder has the size of two. */
 #define ENTRY_BYTES 20
 #define COUNTED_ENTRIES_MAX 256
 
+/* In a container, each of these may be a mount of its own (`sandbox/bubblewrap.py`). */
+static const char *const WRITABLE_PLACES[] = {"/", "/work", "/tmp", "/var/tmp"};
+
 bool is_scratch(dev_t device) {
-    static dev_t root_device;
+    static _Atomic dev_t devices[COUNT(WRITABLE_PLACES)];
     struct stat status;
     job();
-    if (!root_device && !settings()->has_image && !KERNEL(newfstatat, AT_FDCWD, "/", &status))
-        root_device = status.st_dev;
-    return device == scratch_device || device == root_device;
+    if (device == scratch_device)
+        return true;
+    for (size_t index = 0; index < (settings()->has_image ? COUNT(devices) : 1); index++) {
+        if (!devices[index] && !KERNEL(newfstatat, AT_FDCWD, WRITABLE_PLACES[index], &status))
+            devices[index] = status.st_dev;
+        if (device == devices[index])
+            return true;
+    }
+    return false;
 }
 
-__attribute__((noinline)) static long count_entries(int folder, const char *path) {
+/* Whether this is a file of the image, or a large input of a container, that still has its date. These share a device
+   with the job's own files, so only the date tells: it is whole seconds, and neither shifted nor that of a sent file. */
+bool is_from_archive(const struct stat *real) {
+    struct timespec date = real->st_mtim;
+    bool is_sent = date.tv_sec == settings()->started_ns / SECOND;
+    return settings()->has_image && !date.tv_nsec && date.tv_sec <= SHIFT_S / 2 && !is_sent;
+}
+
+/* Both counts include `.` and `..`, and are incomplete from COUNTED_ENTRIES_MAX entries on. */
+struct counts {
+    long entries, folders;
+    bool is_overlay;
+};
+
+__attribute__((noinline)) static struct counts count_entries(int folder, const char *path) {
     char entries[2048] __attribute__((aligned(8)));
-    long file = KERNEL(openat, folder, path && *path ? path : ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC), count = 0;
-    for (long size; count < COUNTED_ENTRIES_MAX && (size = KERNEL(getdents64, file, entries, sizeof entries)) > 0;)
-        for (long at = 0; at < size; at += ((struct dirent64 *)(entries + at))->d_reclen)
-            count++;
+    struct counts counts = {0};
+    struct statfs disk;
+    long size, file = KERNEL(openat, folder, path && *path ? path : ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    while (counts.entries < COUNTED_ENTRIES_MAX && (size = KERNEL(getdents64, file, entries, sizeof entries)) > 0) {
+        for (long at = 0; at < size; at += ((struct dirent64 *)(entries + at))->d_reclen) {
+            counts.entries++;
+            counts.folders += ((struct dirent64 *)(entries + at))->d_type == DT_DIR;
+        }
+    }
+    counts.is_overlay = settings()->has_image && !KERNEL(fstatfs, file, &disk) && disk.f_type == OVERLAY_MAGIC;
     KERNEL(close, file);
-    return count;
+    return counts;
+}
+
+/* File systems count the links of a folder differently, and 1 means "unknown". The first shim shows a container the
+   count that a folder has in memory, except in an overlay. */
+nlink_t count_folder_links(int folder, const char *path) {
+    if (!settings()->has_image)
+        return 1;
+    struct counts counts = count_entries(folder, path);
+    return counts.is_overlay || counts.entries >= COUNTED_ENTRIES_MAX ? 1 : MAX(counts.folders, 1);
 }
 
 /* Python finds a new module only if the time of its folder has changed, so that time follows the number of entries. On
    a disk they must be counted, which is too slow for a large folder. There it follows the entries that the job adds. */
 int64_t folder_changed_ns(int folder, const char *path, const struct stat *real) {
-    long count = real->st_dev == scratch_device ? real->st_size / ENTRY_BYTES : count_entries(folder, path);
+    bool has_count_in_size = real->st_dev == scratch_device && !settings()->has_image;
+    long count = has_count_in_size ? real->st_size / ENTRY_BYTES : count_entries(folder, path).entries;
     int64_t added_ns = count < COUNTED_ENTRIES_MAX ? 0 : written_ns(real);
     return MIN(count, COUNTED_ENTRIES_MAX) * ENTRY_BYTES * MICROSECOND + added_ns;
 }

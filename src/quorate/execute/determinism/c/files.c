@@ -5,6 +5,10 @@ static const char *made_up(const char *path) {
     /* libffi reads it for its first callback, as in numba. The lengths of the real lines would change addresses. */
     if (!strcmp(path, "/proc/mounts"))
         return "tmpfs / tmpfs rw 0 0\n";
+    /* libselinux reads it in most tools, and opens a further file if the provider's kernel has SELinux. That would
+       change the numbers of later inodes. */
+    if (!strcmp(path, "/proc/filesystems"))
+        return "nodev\ttmpfs\n";
     for (const char *name = settings()->files; *name;) {
         const char *content = strchr(name, 0) + 1;
         if (!strcmp(name, path))
@@ -43,7 +47,7 @@ int open_file(int folder, const char *path, int flags, mode_t mode, void *caller
     if (!strncmp(path, "/proc/", 6) && (content = made_up(path)))
         return with_errno(open_text(content, flags));
     /* Without this file, DuckDB asks for no huge pages, and probes its hash tables more slowly. */
-    if (!strcmp(path, "/sys/kernel/mm/transparent_hugepage/hpage_pmd_size"))
+    if (!strcmp(path, "/sys/kernel/mm/transparent_hugepage/hpage_pmd_size") && !settings()->has_image)
         return with_errno(open_text("2097152\n", flags));
     bool is_replaced = flags & (O_TRUNC | O_EXCL);
     if (flags & O_CREAT)

@@ -40,12 +40,13 @@ static int read_all(DIR *folder, struct listing *listing) {
         return errno;
     qsort(listing->entries, listing->count, sizeof *entry, by_name);
     /* The folders of libraries would fill the table of inodes. */
+    bool is_own = is_scratch(status.st_dev) && !is_from_archive(&status);
     for (entry = listing->entries; entry < listing->entries + listing->count; entry++) {
         struct stat real;
         bool is_input = entry->d_type == DT_LNK && find_input(dirfd(folder), entry->d_name, AT_SYMLINK_NOFOLLOW, &real);
         entry->d_type = is_input ? DT_REG : entry->d_type;
         entry->d_ino = is_input ? inode_number(real.st_dev, real.st_ino, true)
-                                : inode_number(status.st_dev, entry->d_ino, is_scratch(status.st_dev));
+                                : inode_number(status.st_dev, entry->d_ino, is_own);
     }
     return 0;
 }

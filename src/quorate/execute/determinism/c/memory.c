@@ -76,7 +76,7 @@ static long map_arena(void) {
 /* The jail refuses shared memory without a file, because nobody could count it. */
 static long pinned_mmap(long address, size_t size, int rights, int flags, int file, off_t offset) {
     bool is_arena = !address && size == ARENA_BYTES && rights == WRITABLE && flags == ANONYMOUS;
-    if (is_arena && is_interpreter(CALLER) && is_main_process && !is_side_thread)
+    if (is_arena && is_interpreter(CALLER) && is_main_process && !is_side_thread && !settings()->has_image)
         return with_errno(map_arena());
     if (!(flags & MAP_SHARED && flags & MAP_ANONYMOUS))
         return with_errno(map(address, size, rights, flags, file, offset));

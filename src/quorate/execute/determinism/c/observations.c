@@ -24,7 +24,7 @@ static const char *const SEARCHED_FOLDERS[] =
     {"/usr/lib", "/usr/local/lib", "/proc/", "/sys/", "/dev/", "/tmp/.", NULL};
 
 static bool is_observed(void) {
-    static bool is_known, is_unobserved;
+    static _Atomic bool is_known, is_unobserved;
     if (!is_known) {
         is_unobserved = KERNEL(faccessat, AT_FDCWD, OBSERVATIONS, F_OK) < 0;
         is_known = true;
@@ -66,14 +66,16 @@ void observe_unset_variable(const char *name) {
     observe_once('V', name);
 }
 
-/* Allocators call this before NEXT could work, because that allocates. So it searches the environment itself. */
+/* Allocators call this before NEXT could work, because that allocates. So it searches the environment itself. It
+   reads each pointer only once, because another thread's unsetenv may replace it with null. */
 EXPORT char *getenv(const char *name) {
     size_t length = strlen(name);
-    if (!length || !environ)
+    char **entries = __atomic_load_n(&environ, __ATOMIC_ACQUIRE);
+    if (!length || !entries)
         return NULL;
-    for (char **entry = environ; *entry; entry++)
-        if (**entry == *name && !strncmp(*entry, name, length) && (*entry)[length] == '=')
-            return *entry + length + 1;
+    for (char *entry; (entry = __atomic_load_n(entries, __ATOMIC_ACQUIRE)); entries++)
+        if (*entry == *name && !strncmp(entry, name, length) && entry[length] == '=')
+            return entry + length + 1;
     observe_unset_variable(name);
     return NULL;
 }

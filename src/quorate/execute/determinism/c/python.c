@@ -1,4 +1,5 @@
-/* What the shim knows of CPython 3.6 and newer. In any other program, these weak symbols are null. */
+/* What the shim knows of CPython 3.6 and newer, or 3.13 and newer in a container. In any other program, these weak
+   symbols are null. */
 #include "shim.h"
 
 #include <link.h>
@@ -39,7 +40,7 @@ static const struct link_map *file_with(void *code) {
 }
 
 bool is_python(void) {
-    return THREAD_STATE;
+    return PyThreadState_GetUnchecked || (_PyThreadState_UncheckedGet && !settings()->has_image);
 }
 
 bool is_interpreter(void *caller) {
@@ -154,6 +155,6 @@ static int audit(const char *event, object *arguments, void *unused) {
 ON_LOAD void begin(void) {
     if (is_python())
         interpreter = file_with(THREAD_STATE);
-    if (PySys_AddAuditHook)
+    if (is_python() && PySys_AddAuditHook)
         PySys_AddAuditHook(audit, NULL);
 }

@@ -15,7 +15,7 @@ static PER_THREAD char *getpid_caller;
 
 EXPORT pid_t getpid(void) {
     /* Scripts print the names of R's temporary files, which contain the process id. Parallel processes race for ids. */
-    if (R_tmpnam2 && (uintptr_t)CALLER - (uintptr_t)R_tmpnam2 < TEMPORARY_NAME_BYTES)
+    if (R_tmpnam2 && (uintptr_t)CALLER - (uintptr_t)R_tmpnam2 < TEMPORARY_NAME_BYTES && !settings()->has_image)
         return draw_key(NUMBERS).words[0] >> 8;
     getpid_caller = CALLER;
     return call_process ?: KERNEL(getpid, 0);
@@ -23,7 +23,7 @@ EXPORT pid_t getpid(void) {
 
 /* R computes (nanoseconds << 16) ^ seconds ^ (process id << 16). */
 bool answer_seed_of_r(struct timespec *time, void *caller) {
-    if (!&R_GlobalEnv || (uintptr_t)caller - (uintptr_t)getpid_caller > SEED_FUNCTION_BYTES)
+    if (!&R_GlobalEnv || (uintptr_t)caller - (uintptr_t)getpid_caller > SEED_FUNCTION_BYTES || settings()->has_image)
         return false;
     getpid_caller = NULL;
     *time = (struct timespec){draw_key(NUMBERS).words[0] ^ (uint32_t)KERNEL(getpid, 0) << 16, 0};
@@ -31,7 +31,7 @@ bool answer_seed_of_r(struct timespec *time, void *caller) {
 }
 
 bool is_bash(void) {
-    return seedrand && sbrand;
+    return seedrand && sbrand && !settings()->has_image;
 }
 
 static void seed_bash(void) {

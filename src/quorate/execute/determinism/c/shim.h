@@ -5,7 +5,10 @@
    reaches it. redirect() overwrites the function, so glibc's own calls arrive too.
 
    Where the kernel answers a null pointer with EFAULT, a replacement must do so too. Programs rely on it: the OpenBLAS
-   of numpy 1.15 passes null to sched_getaffinity while it is loaded. */
+   of numpy 1.15 passes null to sched_getaffinity while it is loaded.
+
+   A container (`has_image`) gets either this shim or the first one, depending on what its providers offer. So its clock,
+   its seeds and its allocations must follow the rules of the first shim. */
 #pragma once
 #include "kernel.h"
 
@@ -31,6 +34,9 @@
 #define MICROSECOND 1000L
 #define MILLISECOND 1000000L
 #define SECOND 1000000000L
+/* A time that the job sets is stored this far in the future. So it cannot be taken for one that the kernel has set.
+   The times of ext4 end in the year 2446. */
+#define SHIFT_S (1L << 33)
 
 struct key {
     uint32_t words[8];
@@ -177,6 +183,8 @@ void take_link_request(const char *path);
 
 /* disks.c */
 bool is_scratch(dev_t device);
+bool is_from_archive(const struct stat *real);
+nlink_t count_folder_links(int folder, const char *path);
 int64_t folder_changed_ns(int folder, const char *path, const struct stat *real);
 void note_new_entry(int folder, const char *path);
 void forget_former_file(int folder, const char *path);

@@ -6,9 +6,6 @@
 #include <sys/time.h>
 #include <utime.h>
 
-/* A time that the job sets is stored this far in the future. So it cannot be taken for one that the kernel has set.
-   The times of ext4 end in the year 2446. */
-#define SHIFT_S (1L << 33)
 /* The files below /usr/local keep this time (`native/jailed_local.py`). Python 3.6 compares it with its .pyc files. */
 #define PACKAGE_TIME_S 1000000002
 #define FIRST_INODE 1000
@@ -75,25 +72,25 @@ static struct timespec own_time(struct timespec stored, struct timespec otherwis
 static void pin(int folder, const char *path, struct stat *status) {
     struct inode *inode = find_inode(identity_of(status->st_dev, status->st_ino), true);
     bool is_input = inode && inode->input_mode;
-    bool is_writable = !is_input && is_scratch(status->st_dev);
+    bool is_archived = is_from_archive(status);
+    bool is_writable = !is_input && !is_archived && is_scratch(status->st_dev);
     bool is_folder = S_ISDIR(status->st_mode);
     int64_t changed_ns = is_writable && is_folder ? folder_changed_ns(folder, path, status) : written_ns(status);
     status->st_ctim = from_ns(settings()->started_ns + changed_ns);
     if (call_started_ns) /* a service's state has no times, and an old one would make browsers keep a changed file */
         status->st_ctim = from_ns(call_started_ns + (is_writable && is_folder ? changed_ns : 0));
-    bool is_from_archive = settings()->has_image && !is_writable && !status->st_mtim.tv_nsec;
     bool is_of_package = !settings()->has_image && !is_writable && status->st_mtim.tv_sec == PACKAGE_TIME_S;
     if (is_input) {
         status->st_mode = inode->input_mode;
         status->st_mtim = status->st_atim = status->st_ctim;
-    } else if (!is_from_archive && !is_of_package)
+    } else if (!is_archived && !is_of_package)
         status->st_mtim = own_time(status->st_mtim, status->st_ctim);
     status->st_atim = is_input ? status->st_atim : own_time(status->st_atim, status->st_mtim);
     status->st_ino = inode_number(status->st_dev, status->st_ino, true);
     status->st_dev = 1;
     status->st_uid = GUEST_ID;
     status->st_gid = GUEST_ID;
-    status->st_nlink = is_writable && !is_folder ? status->st_nlink : 1;
+    status->st_nlink = !is_writable ? 1 : is_folder ? count_folder_links(folder, path) : status->st_nlink;
     status->st_size = is_folder ? PAGE : status->st_size;
     status->st_blksize = PAGE;
     status->st_blocks = roundup(status->st_size, PAGE) / 512;
@@ -157,11 +154,13 @@ EXPORT int utimensat(int folder, const char *path, const struct timespec times[2
     /* The starter sets the time of each file. With a tick for that, the clock would count files that nobody reads. */
     bool reads_clock = !times || times[0].tv_nsec == UTIME_NOW || times[1].tv_nsec == UTIME_NOW;
     struct timespec now = {0};
-    if (reads_clock)
+    if (reads_clock || settings()->has_image)
         now = from_ns(settings()->started_ns + tick(MICROSECOND) + job()->wall_lead_ns);
     struct timespec stored[2];
     for (int index = 0; index < 2; index++) {
         stored[index] = times && times[index].tv_nsec != UTIME_NOW ? times[index] : now;
+        if (settings()->has_image) /* each file system would cut a date beyond these at a limit of its own */
+            stored[index].tv_sec = MAX(1 - SHIFT_S / 2, MIN(stored[index].tv_sec, MAX(SHIFT_S / 2, now.tv_sec)));
         stored[index].tv_sec += SHIFT_S;
     }
     struct stat real;
