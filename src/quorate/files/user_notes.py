@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 
 from quorate.files.file_formatting import plural, some
 
 VARIABLES_SHOWN = 8
+SECRET_VARIABLE = re.compile(
+    r"(?i)SECRET|PASSW|PASSPHRASE|CREDENTIAL|(TOKEN|(API|ACCESS|PRIVATE)KEY)(_|$)|(^|_)(KEY|PASS|PWD|PAT|AUTH)(_|$)"
+)
+"""Finds the names of variables that may hold a secret. Readers should not learn which of those an author has."""
 LACKED_BY_JOB = "which the job lacked but the machine that made the bundle has"
 """Ends a warning for readers. That machine is not the author's own if the bundle was made with `--on`."""
 
@@ -58,10 +63,13 @@ class ReaderNote(ImportantNote):
 
 def note_unsent_variables(lead: str, names: Sequence[str], option: str) -> ReaderNote:
     """Return the note on variables that only this machine has. `lead` begins it, and `option` would send them."""
-    subject = f"{lead} the variable {some(names, VARIABLES_SHOWN)}"
+    public = [name for name in names if not SECRET_VARIABLE.search(name)]
+    subjects = [f"the variable {some(public, VARIABLES_SHOWN)}"] if public else []
+    if count := len(names) - len(public):
+        subjects.append(plural(count, "other variable" if public else "variable"))
     return ReaderNote(
-        f"{subject}, which is set here only; {option} sends it",
-        f"{subject}, {LACKED_BY_JOB}",
+        f"{lead} the variable {some(names, VARIABLES_SHOWN)}, which is set here only; {option} sends it",
+        f"{lead} {' and '.join(subjects)}, {LACKED_BY_JOB}",
         f"{lead} {plural(len(names), 'variable')}, {LACKED_BY_JOB}",
     )
 

@@ -20,14 +20,11 @@ from quorate.files.file_formatting import printable, quote_words
 from quorate.files.project_files import SAVED_COMMAND_FILE
 from quorate.files.tilde import expanded
 from quorate.files.user_cache import cache_folder
+from quorate.files.user_notes import SECRET_VARIABLE
 from quorate.publishing.saved_command import SavedCommand
 from quorate.scripts.excluded_files import PRIVATE_KEY, has_password_in_address, is_secret, is_tool_directory
 from quorate.scripts.job_files import placed
 from quorate.scripts.steps.job_step import MAKE, makefile_of, split_command
-
-_SECRET_VARIABLE = re.compile(
-    r"(?i)SECRET|PASSW|PASSPHRASE|CREDENTIAL|(TOKEN|(API|ACCESS|PRIVATE)KEY)(_|$)|(^|_)(KEY|PASS|PWD|PAT|AUTH)(_|$)"
-)
 
 
 class Permission(NamedTuple):
@@ -136,7 +133,7 @@ def refuse_secret_values(variables: Sequence[str]) -> None:
     for name, _, value in (entry.partition("=") for entry in variables):
         content = os.fsencode(value)
         if value and (
-            _SECRET_VARIABLE.search(name) or has_password_in_address(content) or re.search(PRIVATE_KEY, content)
+            SECRET_VARIABLE.search(name) or has_password_in_address(content) or re.search(PRIVATE_KEY, content)
         ):
             message = f"the value of {name[:40]} looks secret, so it cannot be saved in quorate.toml"
             raise InvalidField(message, field="env", fix=f"set the variable in your shell, and pass --env {name[:40]}")

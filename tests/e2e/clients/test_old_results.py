@@ -236,6 +236,14 @@ def test_an_ignored_cache_that_the_bundle_computes_needs_no_consent(author, monk
     assert (list(read_bundle("in/")), read_bundle("out/")) == (["a.py"], {"sum.txt": b"4"})
 
 
+def test_an_ignored_cache_among_many_inputs_needs_no_consent(author):
+    write_sites('try:\n    open("sum.txt").read()\nexcept OSError:\n    open("sum.txt", "w").write("8")')
+    write({"sum.txt": "8", ".gitignore": "sum.txt"})
+    os.utime("sum.txt", (10**9, 10**9))
+    author.publish("a.py")
+    assert read_bundle("out/") == {"sum.txt": b"8"}
+
+
 def test_redirected_output_of_a_bundle_comes_only_from_the_run_that_counts(author, monkeypatch):
     monkeypatch.setattr(streamed_output, "HOLD_S", 0)
     source = 'import os\nname = open("name.txt").read()\nprint(os.path.exists(name) and open(name).read())'

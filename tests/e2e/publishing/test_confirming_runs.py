@@ -62,6 +62,15 @@ def test_a_result_that_depends_on_unread_files_is_that_of_a_reader_and_the_autho
     assert read_bundle("out/") == dict.fromkeys(("seen.txt", "copy.txt"), Path("seen.txt").read_bytes())
     author.require_same_rerun()
     assert "differed" not in author.publish("a.py --then b.sh").err
+    assert "also saw the author's unpublished files" in " ".join(author.ask_reader("verify").out.split())
+
+
+def test_a_time_of_fourteen_digits_is_not_taken_for_a_memory_address(author):
+    source = 'import os\nprint(max(name[4:] for name in ["run-20200101000000", *os.listdir("runs")]))'
+    write({"a.py": source, "runs/run-20240131120000": "log"})
+    done = author.publish("a.py")
+    assert (done.out, "later run" in done.err) == ("20240131120000\n", False)
+    author.require_same_rerun()
 
 
 def test_a_stored_result_with_another_memory_limit_does_not_prevent_a_bundle(author):

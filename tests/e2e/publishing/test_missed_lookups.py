@@ -91,3 +91,17 @@ def test_a_path_with_a_secret_name_is_private_even_if_it_is_not_hidden():
 def test_conda_prefix_leads_to_the_packages_of_the_job(author):
     write({"run.sh": 'seq 3 | awk "END {print NR}"\nls "$CONDA_PREFIX/bin/awk"'})
     assert author.publish("run.sh").out == "3\n/usr/local/bin/awk\n"
+
+
+def test_readers_get_only_the_number_of_variables_with_secret_names(author, monkeypatch):
+    monkeypatch.setenv("CLINIC_TOKEN", "confidential")
+    write({"a.py": 'import os\nprint(os.getenv("CLINIC" + "_TOKEN"), os.getenv("STUDY_MODE"))'})
+    assert "CLINIC_TOKEN" in author.publish("a.py").err
+    assert "the variable STUDY_MODE and 1 other variable, which" in read_warnings(author)
+    assert not any(b"CLINIC_TOKEN" in content for content in read_bundle().values())
+
+
+def test_readers_learn_that_a_python_script_depends_on_the_order_of_a_directory(author):
+    write({"a.py": 'import os\nprint(os.listdir("sites")[0])', "sites/a": "1", "sites/b": "2"})
+    assert author.publish("a.py").err.count("lists directories by name") == 1
+    assert "the author's disk in an order of its own" in read_warnings(author)

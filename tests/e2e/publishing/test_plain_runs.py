@@ -94,6 +94,7 @@ def test_a_terminal_offers_it_until_the_author_declines(author, monkeypatch):
     author.run("run --save a.py")
     author.run(f"publish {BUNDLE}")
     assert read_remarks() == [f"{SUBJECT} gave the same printed output and files"]
+    write({"a.py": "print(2)"})
     for left in ([False], [], []):  # Silence is not remembered, but a refusal is.
         author.run(f"publish {BUNDLE}")
         assert (answers, read_remarks()) == (left, [])
@@ -104,6 +105,30 @@ def test_it_is_refused_before_any_run_where_it_cannot_be_made(author, monkeypatc
     author.refuse("--plain-run --seeds 1-2 a.py", "--plain-run cannot be used with --seeds")
     author.refuse("--plain-run --on lab a.py", "--plain-run cannot be used with --on")
     author.refuse("--plain-run --render-to html a.py", "--plain-run cannot be used with --render-to")
+    author.refuse("--plain-run --file data.txt=a.py a.py", "--plain-run cannot be used with data.txt=a.py")
     monkeypatch.setattr(overlaid_run.sys, "executable", "/bin/false")
     author.refuse("--plain-run a.py", "no plain run was made, because it could change your files")
     assert os.listdir() == ["a.py"]
+
+
+@pytest.mark.parametrize("option", ["", "--plain-run"])
+def test_publishing_an_unchanged_run_again_keeps_its_warnings_and_its_id(author, option):
+    write({"a.py": 'import os\nprint(os.path.isdir("/sys/kernel"), file=open("n.txt", "w"))', "n.txt": "True\n"})
+    author.publish(f"{option} --out . a.py")
+    first = quorate.verify_bundle(BUNDLE)
+    assert (first.plain_run or first.warnings)[0].endswith("n.txt")
+    author.publish("a.py")
+    assert quorate.verify_bundle(BUNDLE).bundle == first.bundle
+    write({"a.py": 'print("other", file=open("n.txt", "w"))'})
+    author.publish("a.py")
+    changed = quorate.verify_bundle(BUNDLE)
+    assert (changed.plain_run, changed.warnings) == ((), ())
+
+
+def test_the_plain_run_lacks_the_locale_that_python_has_set_for_quorate(author, monkeypatch):
+    read_bytes = Path.read_bytes
+    monkeypatch.setattr(Path, "read_bytes", lambda path: b"A=1\0" if path.name == "environ" else read_bytes(path))
+    monkeypatch.setenv("LC_CTYPE", "C.UTF-8")
+    write({"a.sh": "if [ -d /sys/kernel ]; then printenv LC_CTYPE; fi; echo done"})
+    author.publish("--plain-run a.sh")
+    assert read_remarks() == [f"{SUBJECT} gave the same printed output and files"]

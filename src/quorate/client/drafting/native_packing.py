@@ -48,7 +48,13 @@ from quorate.scripts.languages.shell.language import SHELL
 from quorate.scripts.languages.table import COMMAND_TYPES, LANGUAGES
 from quorate.scripts.languages.text_search import text_of
 from quorate.scripts.request import RunRequest, find_large_demand
-from quorate.scripts.settings.host_settings import JobSurroundings, own_code, read_file_times, subtracts_times
+from quorate.scripts.settings.host_settings import (
+    JobSurroundings,
+    list_order_differences,
+    own_code,
+    read_file_times,
+    subtracts_times,
+)
 from quorate.scripts.steps.entered_environments import describe_environment
 from quorate.scripts.steps.installed_packages import list_sure_modules
 from quorate.scripts.steps.job_packages import JobNeeds, LockedPackages
@@ -101,6 +107,9 @@ class NativeJob:
         files = (*locked.files, *(RunFile(*file) for file in imported.items() if file[0] not in self._files))
         files += describe_environment(shell_text, needs, locked.versions, note)
         files += self._write_launchers()
+        # The user has been told these already, but the readers of a bundle have not.
+        code = own_code(self._steps[0].path, (RunFile(*file) for file in self._code.items()))
+        orders = list_order_differences(self._request, code)
         packing = Packing(
             choices=(),
             files=files,
@@ -110,7 +119,7 @@ class NativeJob:
             named=locked.named,
             summary=locked.summary,
             private=locked.private,
-            warnings=(*locked.warnings, *differences),
+            warnings=(*locked.warnings, *differences, *orders),
             lookups=locked.lookups,
             spare=locked.spare,
             unchecked_imports=tuple(sorted(list_sure_modules(needs.steps))) if locked.is_exact else (),

@@ -101,10 +101,8 @@ def _list_inexact_outputs(result: Element, packages: Collection[str]) -> list[st
     return [name for name, content in outputs if isinstance(content, bytes) and number.search(content)]
 
 
-def warn_without_plain_run(record: ProjectRecord, result: Element, packages: Collection[str]) -> Iterator[str]:
-    """Yield what the readers of a bundle are told of this comparison, if no plain run has made a better one."""
-    if names := some(sorted(record.differences), NAMES_MAX):
-        yield f"the author's own files, which may be from older code, differ from the results {names}"
+def warn_of_last_digits(result: Element, packages: Collection[str]) -> Iterator[str]:
+    """Yield what the readers of a bundle are told about rounding, if no plain run was compared."""
     # The author is told only in the first run. Readers always are, or publishing again would change the bundle's id.
     if _list_inexact_outputs(result, packages):
         yield f"the last digits of numbers {_ROUNDING}"

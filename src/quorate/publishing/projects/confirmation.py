@@ -7,12 +7,9 @@ confirmations and probes are stored in the project record, and are not repeated.
 from __future__ import annotations
 
 import contextlib
-import math
 import os
 import re
-import time
 from collections.abc import Callable, Iterator, Sequence
-from itertools import takewhile
 from pathlib import Path
 from typing import NamedTuple, TypeVar, get_args
 
@@ -54,9 +51,8 @@ from quorate.publishing.projects.project_results import ProjectRun
 from quorate.publishing.projects.step_results import StepInputs, StepRun
 from quorate.publishing.recipe_runs import RecipeRun, draft_run
 
-_ADDRESS = re.compile(rb"0x[0-9a-f]{6,16}|(?<![\d.])[2-7]\d{13}(?![\d.])")  # a printed memory address, or an id()
-FURTHER_PROBES_S = 30
-"""No further probe of a mixed group starts after this time, or after the time of the whole run if that is longer."""
+_ADDRESS = re.compile(rb"0x[0-9a-f]{6,16}|(?<![\d.])(2[6-9]|[3-6]\d|70)\d{12}(?![\d.])")
+"""A printed memory address, or an `id()` in the range of a job's addresses. Times like 20240131120000 are lower."""
 
 
 class Mismatch(NamedTuple):
@@ -179,7 +175,9 @@ class StepChecker:
         with contextlib.closing(LocalResultFolder(self._destination)) as folder:
             chain = StepChain(replace(build_task(draft), result_folder=str(folder.path)))
             prober = _Prober(run, draft, chain, record, self._progress)
-            await prober.run_new([one for one in prober.list_probes() if not paths.isdisjoint(one.choice.files)])
+            probes = prober.list_probes()
+            probes += [part for one in probes for part in list_further_probes(run, one)]
+            await prober.run_new([one for one in probes if not paths.isdisjoint(one.choice.files)])
             return bool(prober.reproduced)
 
 
@@ -206,13 +204,8 @@ class _Prober:
         await self.run_new(probes)
         mixed = [one for one in probes if one.choice.parts and self._recall(one) == "unknown"]
         further = [part for one in mixed for part in list_further_probes(self._run, one)]
-        # A later command must not go on where time ran out, because the same run would then get another bundle.
-        marks = {_hash_finding(one.key, "divided") for one in mixed}.difference(self._record.state.checks)
-        if marks and not self.reproduced:
-            await self.run_new(further, time.monotonic() + max(FURTHER_PROBES_S, self._run.wall_ms / 1000))
-        if marks and not self.reproduced:
-            self._record.state.checks.extend(sorted(marks))
-            self._record.save()
+        if not self.reproduced:
+            await self.run_new(further)
         divided = {one.key for one in mixed}
         decisive = [*(one for one in probes if one.key not in divided), *further]
         earlier = self._list_files(decisive, "earlier result")
@@ -220,13 +213,13 @@ class _Prober:
         unprobed = self._list_files(decisive, "unknown") | (self._list_files(mixed, "unknown") - tested)
         return Verdict(None, frozenset(self.reproduced), True, earlier, unprobed - earlier)
 
-    async def run_new(self, probes: Sequence[Probe], deadline_s: float = math.inf) -> None:
+    async def run_new(self, probes: Sequence[Probe]) -> None:
         """Run the probes that have no stored finding."""
         if todo := [one for one in probes if not self._recall(one)]:
             hidden = sorted({name_of(path) for one in todo for path in one.choice.files or [one.choice.folder]})
             message = f"checking with {plural(len(todo), 'further start')} that these inputs are no old results"
             self._progress("again", f"{message}: {some(hidden, 3)}")
-            await _run_checks(todo, self._draft, self._run.place, self._chain, self._judge, deadline_s)
+            await _run_checks(todo, self._draft, self._run.place, self._chain, self._judge)
 
     def _judge(self, probe: Probe, done: Execution, folder: Path) -> None:
         if done.failure:
@@ -295,12 +288,8 @@ async def _run_checks(
     place: Place,
     chain: StepChain,
     judge: Callable[[_Check, Execution, Path], None],
-    deadline_s: float = math.inf,
 ) -> None:
-    """Run the checks, and pass each result to `judge` in order, with the directory of its large files.
-
-    No check starts after `deadline_s`, which is a time of the monotonic clock.
-    """
+    """Run the checks, and pass each result to `judge` in order, with the directory of its large files."""
     waiting = list(reversed(pending))
     results: dict[int, tuple[Execution, Path]] = {}
 
@@ -312,8 +301,7 @@ async def _run_checks(
 
     slots = count_slots(draft.resources.cpu_cores, draft.limits.memory_bytes)
     async with open_native_engine(draft, slots, place) as engine:
-        timely = takewhile(lambda _: time.monotonic() < deadline_s, pending)
-        await for_each(timely, lambda check: run(engine, check), min(len(pending), engine.slots))
+        await for_each(pending, lambda check: run(engine, check), min(len(pending), engine.slots))
 
 
 def _hash_finding(key: bytes, finding: str) -> bytes:

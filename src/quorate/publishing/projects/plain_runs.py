@@ -20,6 +20,7 @@ from quorate.client.results.large_files import FileContent, list_contents
 from quorate.execute.sandbox.overlaid_run import CommandEnd, OverlaidOrder, OverlaidRun, run_overlaid
 from quorate.files.file_formatting import plural, printable, some
 from quorate.files.job_paths import name_of
+from quorate.files.tilde import expanded
 from quorate.files.user_notes import ImportantNote
 from quorate.guest.starter import tool_state
 from quorate.publishing.progress import Progress
@@ -83,6 +84,11 @@ def require_possible(request: RunRequest, *, is_array: bool) -> None:
         message = "--plain-run cannot be used with --render-to, because your own command would render another format"
         fix = "omit --plain-run, or name the format in the document and omit --render-to"
         raise errors.ContradictoryOptions(message, field="plain-run", fix=fix)
+    named = (name for name in (*request.files, *request.folders, *request.data) if isinstance(name, str | os.PathLike))
+    if renamed := [os.fspath(name) for name in named if "=" in os.fspath(name) and not os.path.lexists(expanded(name))]:
+        message = f"--plain-run cannot be used with {some(renamed)}, because only the job would see it under that name"
+        fix = "omit --plain-run, or put the file where the script opens it"
+        raise errors.ContradictoryOptions(message, field="plain-run", fix=fix)
     with _run_protected(OverlaidOrder()):
         pass
 
@@ -120,7 +126,7 @@ def compare_plain_run(request: RunRequest, run: ProjectRun, record: ProjectRecor
     old = [name for name, file in record.state.files.items() if record.is_own_file(name) or file.equivalent]
     old = [name for name in old if record.state.files[name].step in {step.name for step in run.steps}]
     rewritten = {name_of(path): run.view.tree.files.get(path) for path in run.inputs if name_of(path) in results}
-    variables = {**os.environ, **request.environment}
+    variables = {**_read_own_variables(), **request.environment}
     order = OverlaidOrder(
         commands=[[*map(os.fsencode, words)] for words in commands],
         variables={os.fsencode(name): os.fsencode(value) for name, value in variables.items()},
@@ -151,6 +157,15 @@ def compare_plain_run(request: RunRequest, run: ProjectRun, record: ProjectRecor
     if difference is None:
         return comparison
     return comparison._replace(changed={PRINTED_OUTPUT: difference, **comparison.changed})
+
+
+def _read_own_variables() -> dict[str, str]:
+    """Return the user's variables. In the locale C, Python adds `LC_CTYPE`, which would change how R prints text."""
+    variables = dict(os.environ)
+    at_start = b"\0" + Path("/proc/self/environ").read_bytes()
+    if variables.get("LC_CTYPE") == "C.UTF-8" and b"\0LC_CTYPE=" not in at_start:
+        del variables["LC_CTYPE"]
+    return variables
 
 
 def _describe_failure(step_number: int, end: CommandEnd) -> PlainComparison:

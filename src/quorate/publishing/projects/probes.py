@@ -35,8 +35,9 @@ from quorate.publishing.projects.step_results import StepInputs, StepRun
 
 SINGLE_PROBES_MAX = 6
 """This many inputs of each step are hidden one at a time, newest first. One more probe hides all the rest."""
-FURTHER_PROBES_MAX = 100
-"""If the step fails without all the rest, at most this many further probes hide those files separately."""
+FURTHER_PROBES_MAX = 16
+"""If the step fails without all the rest, at most this many further probes hide those files separately. A limit on
+time would make the bundle, which lists the untested files, depend on the machine's load."""
 CODE_PROBES_MAX = 3
 FOLDER_PROBES_MAX = 4
 EXTRA_MS = 60_000
@@ -125,7 +126,7 @@ def list_probes(run: ProjectRun, step: StepRun, published: Collection[str]) -> I
 
 
 def list_further_probes(run: ProjectRun, probe: Probe) -> Iterator[Probe]:
-    """Yield probes for the parts of an inconclusive mixed group. Time may run out, so the order matters.
+    """Yield probes for the parts of an inconclusive mixed group. Their number is limited, so the order matters.
 
     The rarest types of file come first: a cache among many raw data files usually has another directory or suffix.
     """

@@ -69,9 +69,10 @@ from quorate.publishing.project_record import LastBundle, ProjectRecord
 from quorate.publishing.project_view import INLINE_ROOM_BYTES, is_users_file, list_parents
 from quorate.publishing.projects import plain_runs
 from quorate.publishing.projects.array_checks import list_warnings
-from quorate.publishing.projects.author_results import compare_results, report_differences, warn_without_plain_run
+from quorate.publishing.projects.author_results import compare_results, report_differences, warn_of_last_digits
 from quorate.publishing.projects.bundle_contents import BundleContents
 from quorate.publishing.projects.confirmation import Mismatch, StepChecker, Verdict
+from quorate.publishing.projects.known_differences import recall_differences
 from quorate.publishing.projects.missed_lookups import list_missed_lookups
 from quorate.publishing.projects.probes import assume_absent, list_old_results
 from quorate.publishing.projects.project_results import ProjectRun, save_results
@@ -265,19 +266,26 @@ class ProjectBundleMaker(BundleMaker):
 
         Call this after all other questions, so that the offer takes no answer that is meant for one of them.
         """
+        known = recall_differences(project.record, run)
+        known.update_own_files(project.record)
+        known.store(project.record)
         is_wanted = self._wants_plain_run
-        if not (is_wanted or self._consent.is_hosted or run.place.cluster or run.steps[0].folder):
+        if known.plain_remarks and not is_wanted:
+            self._progress(plain_runs.LABEL, "readers get the result of your last plain run; --plain-run repeats it")
+        elif not (is_wanted or self._consent.is_hosted or run.place.cluster or run.steps[0].folder):
             is_wanted = plain_runs.offer_plain_run(project.request, project.record, project.runner.offer)
-        warnings = list(warn_without_plain_run(project.record, run.ran.elements[0], run.packages))
-        if not is_wanted:
-            return warnings, {}
-        self._progress(plain_runs.LABEL, "running your command once outside the sandbox, to compare the results")
-        comparison = plain_runs.compare_plain_run(project.request, run, project.record)
-        plain_runs.report_comparison(comparison, self._progress)
-        remarks = [layout.PLAIN_RUN_PREFIX + remark for remark in plain_runs.list_remarks(comparison)]
-        if comparison.failure:
-            remarks += warnings
-        return remarks, comparison.differences
+        remarks = known.plain_remarks
+        differences = {}
+        if is_wanted:
+            self._progress(plain_runs.LABEL, "running your command once outside the sandbox, to compare the results")
+            comparison = plain_runs.compare_plain_run(project.request, run, project.record)
+            plain_runs.report_comparison(comparison, self._progress)
+            remarks = [layout.PLAIN_RUN_PREFIX + remark for remark in plain_runs.list_remarks(comparison)]
+            differences = comparison.differences
+            known.plain_remarks = [] if comparison.failure else remarks
+            known.store(project.record)
+        rounding = () if known.plain_remarks else warn_of_last_digits(run.ran.elements[0], run.packages)
+        return [*remarks, *known.list_warnings(), *rounding], differences
 
     def _confirm_run(self, project: Project, first: ProjectRun) -> _Attempt:
         """Find the fewest files with which all steps reproduce their outputs, and return that confirmed attempt."""
@@ -315,6 +323,9 @@ class ProjectBundleMaker(BundleMaker):
         if run is not first and (differences := list(find_differences(first.ran.elements[0], run.ran.elements[0]))):
             message = "the bundle holds a later run, which saw only the published files"
             self._progress("note", ImportantNote(f"{message}; there, {some([*map(quote_difference, differences)], 3)}"))
+            known = recall_differences(project.record, run)
+            known.depends_on_unread_files = True
+            known.store(project.record)
         return attempt
 
     def _try_run(self, project: Project, run: ProjectRun) -> _Attempt:

@@ -20,6 +20,7 @@ from typing import Any, NamedTuple
 from quorate.errors import BadScript, InvalidField
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import JobFolders
+from quorate.files.user_notes import ReaderNote
 from quorate.model.runs.workspace import PACKAGES, RunFile
 from quorate.scripts.request import RunRequest
 from quorate.scripts.working_folder import root_names
@@ -176,11 +177,23 @@ def _warn_of_simulation(request: RunRequest, code: bytes, *, is_clock_observed: 
         request.note(
             "the script asks about the machine, and gets the job's simulated one: not your user, programs or hardware"
         )
+    for note in list_order_differences(request, code):
+        request.note(str(note))
+
+
+def list_order_differences(request: RunRequest, code: bytes) -> Iterator[ReaderNote]:
+    """Yield the warnings that the job may see directory entries or sets in another order than the user's own run."""
     if re.search(_LISTS_UNSORTED, code) and b".sort(" not in code:
-        request.note("a job lists directories by name, and your disk in an order of its own; sorted() makes both alike")
+        yield ReaderNote(
+            "a job lists directories by name, and your disk in an order of its own; sorted() makes both alike",
+            "the job lists directories by name, and the author's disk in an order of its own",
+        )
     has_own_hash_seed = os.environ.get("PYTHONHASHSEED", "") not in ("", "0", "random") and not request.is_uploaded
     if has_own_hash_seed and "PYTHONHASHSEED" not in request.environment:
-        request.note("your PYTHONHASHSEED was not sent, so sets may have another order; --env PYTHONHASHSEED sends it")
+        yield ReaderNote(
+            "your PYTHONHASHSEED was not sent, so sets may have another order; --env PYTHONHASHSEED sends it",
+            "the job lacked the author's PYTHONHASHSEED, so sets may have another order",
+        )
 
 
 def _native_parts(request: RunRequest, code: bytes, is_secret: bool) -> dict[str, object]:
