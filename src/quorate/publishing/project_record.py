@@ -156,9 +156,9 @@ class ProjectRecord:
         return _read(self.folder / name, kind)
 
     def store(self, name: str, value: object) -> None:
-        content = msgspec.msgpack.encode(value)
         path = self.folder / name
-        with contextlib.suppress(OSError):
+        with contextlib.suppress(OSError, UnicodeEncodeError):  # A step may have looked for a path that is not UTF-8.
+            content = msgspec.msgpack.encode(value)
             make_private_folder(self.folder)
             # The digest detects a file that a power cut left incomplete, so no fsync is needed.
             with open_replacement(path, mode=FILE_MODE, sync=None, draft=self.folder / "draft") as file:

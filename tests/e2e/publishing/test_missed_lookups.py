@@ -105,3 +105,15 @@ def test_readers_learn_that_a_python_script_depends_on_the_order_of_a_directory(
     write({"a.py": 'import os\nprint(os.listdir("sites")[0])', "sites/a": "1", "sites/b": "2"})
     assert author.publish("a.py").err.count("lists directories by name") == 1
     assert "the author's disk in an order of its own" in read_warnings(author)
+
+
+def test_a_path_that_is_not_utf_8_can_be_missed(author):
+    write({"a.py": 'import os\nprint(os.path.exists(b"b\\xff"), os.path.exists(b"/b\\xff"))'})
+    assert author.publish("a.py").out == "False False\n"
+
+
+def test_a_name_from_withheld_data_is_not_published_as_a_tested_path(author):
+    source = 'import os\nprint(os.path.exists("../scans/" + open("people.txt").read()))'
+    write({"a.py": source, "people.txt": "Zelda", "../scans/Zelda": "image"})
+    options = "--send-needed --withhold people.txt --disclose stdout"
+    author.refuse(f"{options} a.py", "so the bundle would publish those names")

@@ -132,3 +132,13 @@ def test_the_plain_run_lacks_the_locale_that_python_has_set_for_quorate(author, 
     write({"a.sh": "if [ -d /sys/kernel ]; then printenv LC_CTYPE; fi; echo done"})
     author.publish("--plain-run a.sh")
     assert read_remarks() == [f"{SUBJECT} gave the same printed output and files"]
+
+
+def test_a_failed_plain_run_erases_no_known_difference(author, monkeypatch):
+    write({"a.sh": "if [ -d /sys/kernel ]; then echo 35; printenv WORKS > /dev/null; else echo 5; fi"})
+    monkeypatch.setenv("WORKS", "1")
+    author.publish("--plain-run a.sh")
+    monkeypatch.delenv("WORKS")
+    author.publish("--plain-run a.sh")
+    failure, difference = read_remarks()
+    assert ("failed" in failure, difference) == (True, f"{SUBJECT} differs in the printed output")

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from quorate.errors import UnsupportedMachine
+from quorate.errors import DiskFull, UnsupportedMachine
+from quorate.execute.sandbox import overlaid_run
 from quorate.execute.sandbox.overlaid_run import NOT_FOUND, OverlaidOrder, run_overlaid
 
 pytestmark = pytest.mark.slow
@@ -73,3 +74,14 @@ def test_an_interruption_ends_all_processes():
         connection.settimeout(20)
         assert connection.recv(1) == b""  # Every process has closed its copy of the connection.
     assert not Path("half").exists()
+
+
+def test_the_variables_of_the_user_are_not_on_disk_while_a_command_runs():
+    with run_overlaid(order_scripts("true")) as done:
+        assert not (done.ends[0].printed.parent / "order").exists()
+
+
+def test_a_full_temporary_directory_is_named(monkeypatch):
+    monkeypatch.setattr(overlaid_run, "measure_free_bytes", lambda _: 4096)
+    with pytest.raises(DiskFull, match="too full"), run_overlaid(order_scripts("true")):
+        pass

@@ -23,8 +23,9 @@ from typing import BinaryIO, NamedTuple
 
 import msgspec
 
-from quorate.errors import UnsupportedMachine
+from quorate.errors import DiskFull, UnsupportedMachine
 from quorate.execute.sandbox import namespaces
+from quorate.files.free_space import measure_free_bytes
 from quorate.model.units import MIB
 
 NOT_FOUND = 127
@@ -72,7 +73,8 @@ class OverlaidRun(NamedTuple):
 def run_overlaid(order: OverlaidOrder) -> Iterator[OverlaidRun]:
     """Run the commands in the current directory, and yield their result, whose files exist until the block ends.
 
-    Raises UnsupportedMachine, before any command has started, if the user's files cannot be protected.
+    Raises UnsupportedMachine, before any command has started, if the user's files cannot be protected. Raises
+    DiskFull if their result does not fit into the temporary directory.
     """
     with tempfile.TemporaryDirectory(prefix="quorate-plain-") as name:
         scratch = Path(name).resolve()
@@ -85,6 +87,9 @@ def run_overlaid(order: OverlaidOrder) -> Iterator[OverlaidRun]:
         with child, ours:
             assert child.stderr is not None
             complaint = child.stderr.read().decode(errors="replace").strip()
+        if measure_free_bytes(scratch) < MIB:  # The commands may have lost output, even if they have succeeded.
+            message = f"{scratch.parent} is too full for the files of a run outside the sandbox"
+            raise DiskFull(message, field="TMPDIR", fix="free some space there, or set TMPDIR to another disk")
         if not (scratch / _ENDS).exists():
             raise UnsupportedMachine(complaint.rpartition("\n")[2] or "the process that makes the overlays was killed")
         codes = msgspec.msgpack.decode((scratch / _ENDS).read_bytes(), type=list[int])
@@ -198,6 +203,7 @@ def _copy_output(child: subprocess.Popen[bytes], printed: BinaryIO) -> None:
 def _serve(scratch: Path) -> None:
     """Carry out the order in `scratch`. Standard input is a socket, and everything ends when that closes."""
     order = msgspec.msgpack.decode((scratch / _ORDER).read_bytes(), type=OverlaidOrder)
+    (scratch / _ORDER).unlink()  # It has the user's variables, and a kill would leave it behind.
     try:
         namespaces.enter_as_user(0)
         scratch = _cover_machine(scratch, [Path(os.fsdecode(folder)).resolve() for folder in order.folders])

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import os
+import re
 from collections.abc import Collection, Iterator, Sequence
 from itertools import islice
 from pathlib import Path
@@ -37,7 +38,7 @@ from quorate.client.results.large_files import (
 from quorate.execute.native.array_elements import PRINTED_FILE, move_path
 from quorate.execute.native.step_chain import list_outputs
 from quorate.files.file_formatting import plural, printable, some
-from quorate.files.job_paths import name_of
+from quorate.files.job_paths import OUTSIDE, name_of
 from quorate.files.user_notes import ImportantNote, WaitingNote
 from quorate.guest.starter import SENT_DOWNLOADS
 from quorate.model.units import MIB
@@ -194,6 +195,18 @@ class BundleContents:
             files = [file for file in files if file.source and file.name not in derived]
         return list(find_doubtful(files, consent.disclosed))
 
+    def _find_names_from_withheld_data(self) -> Iterator[str]:
+        """Yield the tested paths outside the project whose names a withheld file has, and no public input."""
+        outside = [path for path in self._bare_names if path.startswith(OUTSIDE)]
+        if not (outside and self.private):
+            return
+        private = self.private_contents.values()
+        public = [self._recipe.files.get(path, b"") for path in self._public_inputs]
+        for path in outside:
+            word = re.compile(rb"(?<!\w)%b(?!\w)" % re.escape(os.fsencode(Path(path).stem)))
+            if any(map(word.search, private)) and not any(map(word.search, public)):
+                yield path
+
     def review(self, consent: Consent, progress: Progress, agreed: Collection[PublicFile] = ()) -> RecipeRun:
         """Get the author's missing decisions, and return the recipe with salted digests for the withheld inputs.
 
@@ -207,7 +220,8 @@ class BundleContents:
         if not consent.is_hosted:
             outputs = sorted(map(name_of, self._withheld_outputs - self._answered - {WITHHELD_STDOUT}))
             decisions.save_withheld(consent.withheld, list_other_names(consent, outputs), progress)
-        if names := list_undisclosed(map(name_of, sorted(self._withheld_names)), consent.disclosed):
+        private_names = sorted(self._withheld_names.union(self._find_names_from_withheld_data()))
+        if names := list_undisclosed(map(name_of, private_names), consent.disclosed):
             message = f"the run lists or tests the withheld {some(names)}, so the bundle would publish those names"
             fix = (
                 "let the script name the files that it needs, or add --disclose with their directory to allow the names"

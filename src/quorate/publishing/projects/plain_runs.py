@@ -10,6 +10,7 @@ import contextlib
 import filecmp
 import os
 import re
+import shutil
 import tempfile
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
@@ -151,7 +152,9 @@ def compare_plain_run(request: RunRequest, run: ProjectRun, record: ProjectRecor
         else:  # There are only notebooks, or their part of the output of a shared sandbox is unknown.
             return comparison._replace(has_compared_output=False)
         with tempfile.NamedTemporaryFile() as joined:
-            joined.writelines(done.ends[number].printed.read_bytes() for number in printing)
+            for number in printing:
+                with done.ends[number].printed.open("rb") as part:
+                    shutil.copyfileobj(part, joined)
             joined.flush()
             difference = compare_file(Path(joined.name), printed, record.state.clock_ms)
     if difference is None:

@@ -282,8 +282,11 @@ class ProjectBundleMaker(BundleMaker):
             plain_runs.report_comparison(comparison, self._progress)
             remarks = [layout.PLAIN_RUN_PREFIX + remark for remark in plain_runs.list_remarks(comparison)]
             differences = comparison.differences
-            known.plain_remarks = [] if comparison.failure else remarks
-            known.store(project.record)
+            if comparison.failure:
+                remarks += known.plain_remarks
+            else:
+                known.plain_remarks = remarks
+                known.store(project.record)
         rounding = () if known.plain_remarks else warn_of_last_digits(run.ran.elements[0], run.packages)
         return [*remarks, *known.list_warnings(), *rounding], differences
 
