@@ -11,6 +11,7 @@ from quorate.errors import BadScript
 from quorate.scripts.languages.r.own_settings import warn_of_own_settings
 from quorate.scripts.languages.shell.differences import list_shell_differences
 from quorate.scripts.request import RunRequest
+from quorate.scripts.settings.host_settings import list_code_differences
 
 
 @pytest.mark.parametrize(
@@ -104,3 +105,22 @@ def test_a_job_in_the_root_that_missed_an_absolute_path_is_refused(tmp_path):
     check("*.csv")
     with pytest.raises(BadScript, match=r"a\.txt.*--runtime native"):
         check("*.txt")
+
+
+@pytest.mark.parametrize(
+    ("code", "expected"),
+    [
+        ("names = ['b', 'a']\nnames.sort()\nprint(os.listdir('d')[0])", "lists directories"),
+        ("print(sum([int(name) for name in os.listdir('d')][:3]))", "lists directories"),
+        ("files = glob.glob('*.csv')\nother = sorted(files_seen)", "lists directories"),
+        ("print(f'Python: {sys.executable}')", "about the machine"),
+        ("files = glob.glob('*.csv')\nfiles.sort()", None),
+        ("files = os.listdir('d')\nfor name in sorted(files): print(name)", None),
+        ("for path in sorted(p for p in Path('d').glob('*')): print(path)", None),
+        ("print(len(os.listdir('d')), 3)\n# os.listdir('d')", None),
+        ("subprocess.run([sys.executable, 'b.py'])", None),
+    ],
+)
+def test_only_a_listing_that_is_itself_sorted_or_counted_gets_no_warning(code, expected):
+    notes = [note.public for note in list_code_differences(RunRequest("a.py"), code.encode())]
+    assert [expected in note for note in notes] == [True] if expected else not notes

@@ -50,7 +50,7 @@ from quorate.scripts.languages.text_search import text_of
 from quorate.scripts.request import RunRequest, find_large_demand
 from quorate.scripts.settings.host_settings import (
     JobSurroundings,
-    list_order_differences,
+    list_code_differences,
     own_code,
     read_file_times,
     subtracts_times,
@@ -109,7 +109,7 @@ class NativeJob:
         files += self._write_launchers()
         # The user has been told these already, but the readers of a bundle have not.
         code = own_code(self._steps[0].path, (RunFile(*file) for file in self._code.items()))
-        orders = list_order_differences(self._request, code)
+        in_code = list_code_differences(self._request, code)
         packing = Packing(
             choices=(),
             files=files,
@@ -119,7 +119,7 @@ class NativeJob:
             named=locked.named,
             summary=locked.summary,
             private=locked.private,
-            warnings=(*locked.warnings, *differences, *orders),
+            warnings=(*locked.warnings, *differences, *in_code),
             lookups=locked.lookups,
             spare=locked.spare,
             unchecked_imports=tuple(sorted(list_sure_modules(needs.steps))) if locked.is_exact else (),

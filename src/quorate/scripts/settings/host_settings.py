@@ -46,11 +46,14 @@ _FOLLOWS_LINKS = rb"\.resolve\(|realpath|samefile|is_symlink|islink|readlink"
 _SUBTRACTS = rb"[\w)\]] ?- ?(?!(\w+\.)?timedelta)[a-zA-Z_]"  # a subtraction, except of a timedelta
 _ASKS_THE_MACHINE = (
     rb"platform\.(node|uname|platform|processor|release)\(|os\.(uname|getlogin)|getuser\(|gethostname|psutil\."
+    rb"|(print\(.*|\{)sys\.(executable|prefix|version)"
     rb"|os\.sysconf|getrlimit|mimetypes\.guess|disk_usage|(print\(.*|\{[\w.]*)cpu_count"
     rb"""|(system|[pP]open|run|call|output)\([^)]*(["'](df|id|uname|who|whoami)\b|[ ,]["']?/(usr|etc|proc|bin)\b)"""
 )
 _DRAWS_IN_C = (rb"polars|duckdb|sqlite3|numba|torch", rb"(?i)\b(rand[\w.]*|sample|shuffle|uuid)\(|using sample")
-_LISTS_UNSORTED = rb"(?m)^(?!.*(sorted|len|set|sum)\()[^#\n]*\b(listdir|scandir|iterdir|[ir]?glob|os\.walk)\("
+_LISTING = re.compile(rb"(?m)^([^#\n]*?)\b(listdir|scandir|iterdir|[ir]?glob|os\.walk)\(")
+_IGNORES_ORDER = rb"sorted\(|\bsort\(|\b(len|set)\((list\()?[\w.]*$|\bsum\(1 for | not [\w.]*$"
+"""Matches the start of a line whose directory listing is sorted, counted or only tested."""
 _RANDOM_DEVICE = rb"(?m)^[^#\n]*/dev/u?random"
 _MAY_BE_LOCAL = (
     rb"(?i)now\(\)|today|local_?time|fromtimestamp|astimezone|mktime|ctime|time\.(strftime|tzname|timezone)"
@@ -173,17 +176,18 @@ def _warn_of_simulation(request: RunRequest, code: bytes, *, is_clock_observed: 
         )
     if (seeding := re.search(_SEEDS_FROM_MACHINE, code)) and (seeding[3] == b"getpid" or not is_clock_observed):
         request.note("a seed from a job's clock or process id may be the same in all its runs; omit the seed")
-    if re.search(_ASKS_THE_MACHINE, code):
-        request.note(
-            "the script asks about the machine, and gets the job's simulated one: not your user, programs or hardware"
-        )
-    for note in list_order_differences(request, code):
+    for note in list_code_differences(request, code):
         request.note(str(note))
 
 
-def list_order_differences(request: RunRequest, code: bytes) -> Iterator[ReaderNote]:
-    """Yield the warnings that the job may see directory entries or sets in another order than the user's own run."""
-    if re.search(_LISTS_UNSORTED, code) and b".sort(" not in code:
+def list_code_differences(request: RunRequest, code: bytes) -> Iterator[ReaderNote]:
+    """Yield the warnings that the job may see another machine, or another order of things, than the user's own run."""
+    if re.search(_ASKS_THE_MACHINE, code):
+        yield ReaderNote(
+            "the script asks about the machine, and gets the job's simulated one: not your user, programs or hardware",
+            "the script asked about the machine, and got the job's simulated one",
+        )
+    if any(_keeps_order(listing[1], code) for listing in _LISTING.finditer(code)):
         yield ReaderNote(
             "a job lists directories by name, and your disk in an order of its own; sorted() makes both alike",
             "the job lists directories by name, and the author's disk in an order of its own",
@@ -194,6 +198,14 @@ def list_order_differences(request: RunRequest, code: bytes) -> Iterator[ReaderN
             "your PYTHONHASHSEED was not sent, so sets may have another order; --env PYTHONHASHSEED sends it",
             "the job lacked the author's PYTHONHASHSEED, so sets may have another order",
         )
+
+
+def _keeps_order(line_start: bytes, code: bytes) -> bool:
+    """Return whether the listing after `line_start` seems to be used in the order in which the directory gives it."""
+    if re.search(_IGNORES_ORDER, line_start):
+        return False
+    assigned = re.match(rb"""[\s"]*([\w.]+) ?=""", line_start)
+    return not (assigned and re.search(rb"\b%b\.sort\(|sorted\(%b\b" % ((re.escape(assigned[1]),) * 2), code))
 
 
 def _native_parts(request: RunRequest, code: bytes, is_secret: bool) -> dict[str, object]:
