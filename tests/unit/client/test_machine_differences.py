@@ -122,5 +122,5 @@ def test_a_job_in_the_root_that_missed_an_absolute_path_is_refused(tmp_path):
     ],
 )
 def test_only_a_listing_that_is_itself_sorted_or_counted_gets_no_warning(code, expected):
-    notes = [note.public for note in list_code_differences(RunRequest("a.py"), code.encode())]
+    notes = [note.public for note in list_code_differences(RunRequest(program="a.py"), code.encode())]
     assert [expected in note for note in notes] == [True] if expected else not notes
