@@ -14,6 +14,7 @@ from quorate.files.job_paths import job_folders
 from quorate.model.runs.large_files import LocalFile
 from quorate.model.runs.trap import RunStatus
 from quorate.publishing.projects.probes import (
+    FURTHER_PROBES_MAX,
     SINGLE_PROBES_MAX,
     judge_probe,
     list_further_probes,
@@ -111,4 +112,4 @@ def test_each_part_of_a_mixed_group_is_hidden_alone_and_the_rarest_type_comes_fi
     run, probes = make_probes(files, read=files)
     (mixed,) = (probe for probe in probes if probe.choice.parts)
     hidden = [list(probe.choice.files) for probe in list_further_probes(run, mixed)]
-    assert hidden == [["sum.pkl"], *([path] for path in series[SINGLE_PROBES_MAX:])]
+    assert hidden == [["sum.pkl"], *([path] for path in series[SINGLE_PROBES_MAX:][: FURTHER_PROBES_MAX - 1])]
