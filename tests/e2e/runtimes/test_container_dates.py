@@ -15,6 +15,7 @@ from tests.support.programs.images import entry, layer, require_containers
 
 from quorate.crypto.digests import blob_digest
 from quorate.execute.containers.engine import Containers
+from quorate.execute.containers.layers import WORK
 from quorate.execute.containers.packing import layer_of_programs, oci_archive
 from quorate.execute.containers.task import ContainerTask, container_entry
 from quorate.execute.engine import Limits
@@ -26,20 +27,21 @@ pytestmark = pytest.mark.slow
 TOOLS = ("bash", "cp", "date", "ln", "ls", "make", "mkdir", "mktemp", "rm", "stat", "tar", "touch")
 PLACES = ("/work", "/tmp", "/var/tmp", "/dev/shm", "/opt")
 MAKEFILE = b"SHELL = /bin/bash\nout: source\n\t@echo made; echo > out\n"
+SENT_MAKEFILE = f"/{WORK}/Makefile"
 DATES = """
-cd {place}; mkdir -p d/e x
+makefile={makefile}; cd {place}; mkdir -p d/e x
 echo > d/a; touch -d @1500000000 d/a d/e; touch -d @1500000000.25 d/b; cp -p d/a d/c; cp -p /opt/old d/old
 tar -cf t.tar d; tar -xf t.tar -C x
 touch -d @9000000000 late; touch -d @-9000000000 early; ln d/a linked
 echo $(stat -c %.2Y d/b) $(stat -c %Y d/c d/old x/d/a x/d/e x/d/old late early) $(stat -c '%h %s' d/a)
-build() {{ make -s -f /work/Makefile; echo -n .; }}
+build() {{ make -s -f $makefile; echo -n .; }}
 echo > source; build; build; touch source; build; touch -d @1500000000 source; build; cp -p /opt/old out; build; echo
 """
 READ_BACK = "1500000000.25 1500000000 1400000000 1500000000 1500000000 1400000000 4294967296 -4294967295 2 1\n"
 STATUS = """
 mkdir -p f/g f/h many; for n in {1..300}; do : > many/$n; done; echo > gone; rm gone; : > new; ln new f/new
-stat -c '%n %h %s %b %.9Y %.9Z' . f f/g new /work/Makefile /opt/old
-"""
+stat -c '%n %h %s %b %.9Y %.9Z' . f f/g new MAKEFILE /opt/old
+""".replace("MAKEFILE", SENT_MAKEFILE)
 Run = Callable[..., str]
 
 
@@ -86,7 +88,9 @@ def run(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Run]:
 @pytest.mark.parametrize("start", ["/work", "/srv"])  # in the image's WORKDIR, the working directory is an overlay
 @pytest.mark.parametrize("is_on_disk", [False, True])
 def test_dates_are_read_back_in_every_writable_place(run: Run, is_on_disk: bool, start: str) -> None:
-    script = "".join(DATES.format(place=place) for place in PLACES) + "stat -c %Y /opt/kept /opt/old"
+    script = (
+        "".join(DATES.format(makefile=SENT_MAKEFILE, place=place) for place in PLACES) + "stat -c %Y /opt/kept /opt/old"
+    )
     expected = f"{READ_BACK}made\n..made\n..made\n.\n" * len(PLACES) + "1300000000\n1400000000\n"
     assert run(script, is_on_disk=is_on_disk, start=start) == expected
 

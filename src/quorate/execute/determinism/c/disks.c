@@ -12,7 +12,7 @@
 #define ENTRY_BYTES 20
 #define COUNTED_ENTRIES_MAX 256
 
-/* In a container, each of these may be a mount of its own (`sandbox/bubblewrap.py`). */
+/* In a container, each of these may be a mount of its own. */
 static const char *const WRITABLE_PLACES[] = {"/", "/work", "/tmp", "/var/tmp"};
 
 bool is_scratch(dev_t device) {
