@@ -14,6 +14,7 @@ import contextlib
 import dataclasses
 import os
 import re
+import shlex
 import time
 from collections.abc import Callable, Collection, Coroutine, Mapping, Sequence
 from functools import partial
@@ -345,6 +346,9 @@ def require_script(program: str | Path, arguments: Sequence[str], *, is_other_ki
     refuse_licensed_file(str(program))
     is_known = is_step(program, arguments) or is_plain_command(program, arguments)
     if not (is_known or is_other_kind):
+        if re.match(r"\w+=", str(program)):
+            fix = f"write --env {shlex.quote(str(program))} before the program"
+            raise errors.InvalidField("the command begins with a variable", field="bundle", fix=fix)
         named = arguments[0] if arguments and INTERPRETER.fullmatch(str(program)) else program
         if not os.path.lexists(named) and Path(named).suffix:
             raise errors.UnreadableFile(f"{named} does not exist", field="program", fix="check the name of the script")

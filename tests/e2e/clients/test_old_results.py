@@ -236,6 +236,19 @@ def test_an_ignored_cache_that_the_bundle_computes_needs_no_consent(author, monk
     assert (list(read_bundle("in/")), read_bundle("out/")) == (["a.py"], {"sum.txt": b"4"})
 
 
+def test_a_joined_table_that_its_own_pattern_matches_is_named_to_readers(author):
+    source = 'import glob\nrows = [open(name).read() for name in sorted(glob.glob("r/*.csv"))]\n'
+    write({"a.py": source + 'if rows:\n    open("r/all.csv", "w").write("".join(rows))'})
+    write({"r/a.csv": "1\n", "r/b.csv": "2\n", "r/all.csv": "1\n2\n"})
+    assert "r/all.csv may be a result of an earlier run" in " ".join(author.publish("a.py").err.split())
+    assert "r/all.csv" in author.ask_reader("verify").out.partition("earlier")[2]
+
+
+def test_a_variable_before_the_command_gets_the_option_that_sends_it(author):
+    write({"a.py": "print(1)"})
+    author.refuse("SEED=3 python a.py", "write --env SEED=3 before the program")
+
+
 def test_an_ignored_cache_among_many_inputs_needs_no_consent(author):
     write_sites('try:\n    open("sum.txt").read()\nexcept OSError:\n    open("sum.txt", "w").write("8")')
     write({"sum.txt": "8", ".gitignore": "sum.txt"})

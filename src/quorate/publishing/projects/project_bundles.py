@@ -492,8 +492,14 @@ def _list_failures(run: ProjectRun, *, is_private: bool) -> Iterator[FailedProce
 
 
 def _find_earlier_results(project: Project, run: ProjectRun) -> Iterator[str]:
-    """Yield the inputs that another command has written, or that a later step writes without reading them."""
+    """Yield the inputs that another command has written, or that a later step writes without reading them.
+
+    Also yield an input that a step finds in a directory and then overwrites, as when it joins all tables there into
+    one. The probes miss that, because they hide such files together.
+    """
     rewritten = {path for step in run.steps for path in list_outputs(step.result.done) if path not in step.result.read}
+    joined = (path for step in run.steps for path in step.result.list_matches(list_outputs(step.result.done)))
+    rewritten.update(path for path in joined if not is_code(path))
     for path in run.inputs:
         source = run.view.sources.get(path)
         if path in rewritten or (source and project.record.is_own_file(os.path.relpath(source))):
