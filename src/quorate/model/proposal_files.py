@@ -1,39 +1,50 @@
 """The files that a proposer and the data owners exchange for a job on secret shares (docs/adr/secret-shares.md). The
 *proposer* suggests a computation, the *plan*, over the owners' data, and alone learns its result."""
 
-from typing import Annotated, ClassVar
+from typing import Annotated, ClassVar, Literal, TypeAlias
 
 import msgspec
 
 from quorate.model.job import INPUT_BYTES_MAX, PARTS, Job
-from quorate.model.job_parts.mpc_plan import INPUTS_MAX
+from quorate.model.job_parts.mpc_plan import INPUTS_MAX, STUDY_PROTOCOL
 from quorate.model.program import ShownProgram
+from quorate.model.protocols import Since
 from quorate.model.serialization.codec import Part, Value
 from quorate.model.shares.mpc_owners import OwnersProposal, SignedConsent
+from quorate.model.shares.study_outline import StudyOutline
 from quorate.model.signing.identity import KeyBundle
 from quorate.model.signing.signature import SignatureBytes
 from quorate.model.submission import Draws
 from quorate.model.units import KIB, MIB, Bytes32, Count, Hash, KeyBytes, Small, Word
 
+ColumnRole: TypeAlias = Literal["", "optional", "presence", "identifier"]
+
 
 class ProposedColumn(Part, frozen=True):
-    """An input column. The plan computes with its values times 10^`places`, or with indexes into `categories`."""
+    """An input column. The plan computes with its values times 10^`places`, or with indexes into `categories`.
+
+    With the `role` "optional", a missing cell is the lowest number of its range. The "presence" of that column is 1 for
+    each cell that is not missing, and 0 for the others. An "identifier" is a keyed digest of the cell's text.
+    """
 
     name: Word
     places: Annotated[int, msgspec.Meta(ge=0, le=18)]
     categories: Annotated[tuple[Word, ...], msgspec.Meta(max_length=256)]
+    role: Annotated[ColumnRole, Since(STUDY_PROTOCOL)] = ""
 
 
 class ProposalSheet(Value, frozen=True, tag="proposal_sheet"):
     """The part of a proposal that owners need and operators do not see. `columns` describes the plan's inputs, except
     each owner's last, a 1 that counts the owners. Rows are matched by the column `key`, if set. For an average, `clip`
-    is a vector's maximum length in units of 10^-places (0 for no limit). Owners add noise if `epsilon_milli` > 0."""
+    is a vector's maximum length in units of 10^-places (0 for no limit). Owners add noise if `epsilon_milli` > 0.
+    A study that does more than add up products has an `outline`, from which its plan is built."""
 
     salt: Bytes32
     columns: Annotated[tuple[ProposedColumn, ...], msgspec.Meta(max_length=INPUTS_MAX)]
     key: Word
     clip: Count
     epsilon_milli: Small
+    outline: Annotated[StudyOutline | None, Since(STUDY_PROTOCOL)] = None
 
 
 class ProposalFile(Value, frozen=True, tag="proposal_file"):

@@ -24,7 +24,7 @@ _Adder = Generator[tuple[Residues, Residues], Residues, Residues]
 
 def negative(peers: Peers, values: Sequence[MaskedValue], lanes: int) -> list[PendingShare]:
     """Return shares of 1 where a value is negative, and of 0 elsewhere."""
-    signs = _run_adders(peers, [_highest_bit_is_clear(*_addends(peers, value)) for value in values])
+    signs = _run_adders(peers, [_highest_bit_is_clear(*share_addends(peers, value)) for value in values])
     if lanes == 1 or not signs:
         return signs
     # The adder uses only one prime, which halves its traffic. A masked opening extends the signs to both primes.
@@ -44,7 +44,7 @@ def _run_adders(peers: Peers, adders: list[_Adder]) -> list[PendingShare]:
     return [done[number] for number in sorted(done)]
 
 
-def _addends(peers: Peers, value: MaskedValue) -> Residues:
+def share_addends(peers: Peers, value: MaskedValue) -> Residues:
     """Return shares of the bits of three numbers whose sum is x + 2^(bits-1). Axes: number, lane, bit, element."""
     shares = np.zeros((3, 1, value.bits, len(value.opened)), np.uint64)
     for peer, part in value.parts.items():
@@ -58,7 +58,8 @@ def _addends(peers: Peers, value: MaskedValue) -> Residues:
     return shares
 
 
-def _xor(x: Residues, y: Residues, xy: Residues) -> Residues:
+def xor(x: Residues, y: Residues, xy: Residues) -> Residues:
+    """Return the exclusive or of two bits, given their product."""
     return field.combine((1, x), (1, y), (-2, xy))
 
 
@@ -68,11 +69,11 @@ def _highest_bit_is_clear(a: Residues, b: Residues, c: Residues) -> _Adder:
     A carry-save adder reduces the three numbers to two, and a carry-lookahead tree finds their last carry.
     """
     ab = yield a, b
-    half = _xor(a, b, ab)
+    half = xor(a, b, ab)
     half_c = yield half, c
-    sums, carries = _xor(half, c, half_c)[:, 1:], field.combine((1, ab), (1, half_c))[:, :-1]
+    sums, carries = xor(half, c, half_c)[:, 1:], field.combine((1, ab), (1, half_c))[:, :-1]
     generates = yield sums, carries
-    propagates = _xor(sums, carries, generates)
+    propagates = xor(sums, carries, generates)
     highest, generates, propagates = propagates[:, -1], generates[:, :-1], propagates[:, :-1]
     while (width := generates.shape[1]) > 1:
         lower, upper, odd = slice(0, width - 1, 2), slice(1, width, 2), slice(width - width % 2, width)
@@ -82,4 +83,4 @@ def _highest_bit_is_clear(a: Residues, b: Residues, c: Residues) -> _Adder:
         )
         propagates = np.concatenate([both[:, 1], propagates[:, odd]], axis=1)
     both = yield highest, generates[:, 0]
-    return field.combine((-1, _xor(highest, generates[:, 0], both)), plus=1)
+    return field.combine((-1, xor(highest, generates[:, 0], both)), plus=1)

@@ -6,13 +6,14 @@ from typing import Literal
 
 from quorate.errors import PeerError
 
-AbortReason = Literal["part", "shares", "message", "opening", "product", "gone"]
+AbortReason = Literal["part", "shares", "message", "opening", "product", "range", "gone"]
 SENTENCES: dict[AbortReason, str] = {
     "part": "the client's part does not fit the plan",
     "shares": "the client's shares do not fit together, or a party lied about its share",
     "message": "a party sent a message of the wrong size, or a number outside the field",
     "opening": "the three shares of an opened value do not fit together",
     "product": "the check of the products failed: a party lied",
+    "range": "an input has a number outside its declared range",
     "gone": "another party has stopped",
 }
 
@@ -23,6 +24,14 @@ class Abort(PeerError):
     def __init__(self, reason: AbortReason) -> None:
         super().__init__(SENTENCES[reason])
         self.reason = reason
+
+
+class OutOfRange(Abort):
+    """Raised if the plan's input number `input_number` has failed its range check."""
+
+    def __init__(self, input_number: int) -> None:
+        super().__init__("range")
+        self.input_number = input_number
 
 
 class NoHonestPair(PeerError):

@@ -18,12 +18,15 @@ from quorate.mpc.cheat_detection import check, check_part
 from quorate.mpc.compare import negative
 from quorate.mpc.dealer import read_part
 from quorate.mpc.field import Residues
+from quorate.mpc.input_ranges import check_ranges
 from quorate.mpc.plans import checker
 from quorate.mpc.plans.arrays import constant_array, moved
 from quorate.mpc.plans.circuit import MOVES, PRODUCTS, Circuit, Gate
 from quorate.mpc.plans.schedule import COMPARED_BITS_MIN, GateOrder, order_of
 from quorate.mpc.rounds import Exchange, Factors, Peers, PendingShare, shifted
 from quorate.mpc.sharing import Noise
+from quorate.mpc.shuffle import permute
+from quorate.mpc.sorting import rank
 
 
 class Finished(NamedTuple):
@@ -90,7 +93,7 @@ class _Evaluation:
             if group.kind == "products":
                 shares = self._peers.multiply([Factors(gate.kind, *self._operands(gate)) for gate in gates])
             elif group.kind == "masked":
-                shares = self._masked(gates)
+                shares = self._open(gates)
             else:
                 shares = [PendingShare(self._local(gate)) for gate in gates]
             for number, gate, share in zip(group.gates, gates, shares, strict=True):
@@ -129,6 +132,23 @@ class _Evaluation:
             case "sum" | "cumsum":
                 return field.total(of[0], gate.attributes[0] + 1, running=gate.kind == "cumsum")
         raise ValueError(f"a party has no gate {gate.kind}")
+
+    def _open(self, gates: list[Gate]) -> list[PendingShare]:
+        """Evaluate gates that open something: first the range checks, then shifts and signs, and then each other."""
+        shares: dict[int, PendingShare] = {}
+        for kinds, evaluate in ((("check_range",), self._check_ranges), (("shift", "negative"), self._masked)):
+            if chosen := {at: gate for at, gate in enumerate(gates) if gate.kind in kinds}:
+                shares.update(zip(chosen, evaluate([*chosen.values()]), strict=True))
+        for at, gate in enumerate(gates):
+            if gate.kind == "rank":
+                shares[at] = rank(self._peers, self._values[gate.operands[0]], gate.attributes[0])
+            elif gate.kind == "permute":
+                positions, x = self._operands(gate)
+                shares[at] = permute(self._peers, positions, x, is_inverse=bool(gate.attributes[0]))
+        return [shares[at] for at in range(len(gates))]
+
+    def _check_ranges(self, gates: list[Gate]) -> list[PendingShare]:
+        return check_ranges(self._peers, gates, [self._values[gate.operands[0]] for gate in gates])
 
     def _masked(self, gates: list[Gate]) -> list[PendingShare]:
         peers, lanes = self._peers, self._circuit.primes

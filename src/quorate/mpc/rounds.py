@@ -95,6 +95,10 @@ class Peers:
         """Return shares of uniform numbers that no party knows, without sending a message."""
         return self.sum_of_parts({peer: noise.residues(lanes, count) for peer, noise in self._noise.items()})
 
+    def draw_order(self, peer: int, count: int) -> np.ndarray:
+        """Return a random permutation that only this party and `peer` know, without sending a message."""
+        return np.argsort(self._noise[peer].words(count, 64), kind="stable")
+
     def reshare(self, local: Residues) -> PendingShare:
         """Convert shares of degree 2 to degree 1, in one round. A cheater can only add an error to the value.
 

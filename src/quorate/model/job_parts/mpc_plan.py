@@ -18,11 +18,14 @@ OPERANDS_MAX = 1024
 AXES_MAX = 8
 VALUE_ELEMENTS_MAX = 1 << 24
 PLAN_BYTES_MAX = 12 * MIB
+STUDY_PROTOCOL = 14
+"""The first protocol with the operations `check_range`, `rank` and `permute`."""
 
 PlanOperation: TypeAlias = Literal[
     "add", "subtract", "negate", "multiply", "matmul", "dot", "sum", "cumsum", "shift",
     "less", "equal", "select", "maximum", "minimum", "absolute",
     "reshape", "transpose", "broadcast", "slice", "take", "concatenate", "windows",
+    "check_range", "rank", "permute",
 ]  # fmt: skip
 """docs/adr/secret-shares.md defines each operation."""
 OPERATIONS: tuple[PlanOperation, ...] = get_args(PlanOperation)

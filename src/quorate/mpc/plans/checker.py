@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from quorate.errors import BadPlan, CouldOverflow
 from quorate.model.job_parts.mpc_plan import AXES_MAX, VALUE_ELEMENTS_MAX, Plan, PlanConstant, PlanInput, PlanOperation
-from quorate.mpc.plans.circuit import MASKED, MASKED_BITS_MAX, VALUE_BITS_MAX, Circuit, Gate
+from quorate.mpc.plans.circuit import MASKED, MASKED_BITS_MAX, RANGE_SPARE_BITS, VALUE_BITS_MAX, Circuit, Gate
 from quorate.mpc.plans.gate_rules import FORMS, require
 
 ALL_OPERANDS_MAX = 1 << 15
@@ -39,6 +39,10 @@ def check(plan: Plan) -> Circuit:
         for number, step in enumerate(plan.steps):
             field = f"step {number} ({step.operation})"
             values.append(made.step(step.operation, _among(values, step.operands), step.attributes))
+        field = "plan"
+        checked = sum(gate.size for gate in made.gates if gate.kind == "check_range")
+        message = f"the plan checks the ranges of {checked} numbers, which is too many"
+        require(checked <= VALUE_ELEMENTS_MAX, message, str(VALUE_ELEMENTS_MAX))
         field = "outputs"
         outputs = _among(values, plan.outputs)
         require(all(made.gates[at].secret for at in outputs), "an output depends on no secret input")
@@ -150,6 +154,16 @@ class GateList:
         )
         return self._gate("shift", x, attributes=(max(self._masked_bits(x), dropped + 1), dropped))
 
+    def _check_range(self, x: int) -> int:
+        given = self.gates[x]
+        require(given.kind == "input", "the operand is not an input")
+        width = max((given.high - given.low).bit_length(), 1) + RANGE_SPARE_BITS
+        return self._gate("check_range", x, attributes=(width, *given.attributes))
+
+    def _rank(self, x: int) -> int:
+        keys = self._gate("subtract", x, self._number(self.gates[x].low))
+        return self._gate("rank", keys, attributes=(self._masked_bits(keys),))
+
     def _negate(self, x: int) -> int:
         return self._gate("subtract", self._number(0), x)
 
@@ -210,4 +224,7 @@ _OPERATIONS: dict[PlanOperation, _Row] = {
     "take": _Row(2, 1),
     "concatenate": _Row(None, 1),
     "windows": _Row(1, 2),
+    "check_range": _Row(1, 0, GateList._check_range),
+    "rank": _Row(1, 0, GateList._rank),
+    "permute": _Row(2, 1),
 }

@@ -17,9 +17,13 @@ MASKED_BITS_MAX = {primes: bits - MASK_BITS - 2 for primes, bits in VALUE_BITS_M
 SHIFT_ERROR_MAX = 3
 """The maximum error of `shift`, which rounds down and then adds the carries of the three parts of its mask."""
 
+RANGE_SPARE_BITS = 4
+"""The number of bits by which `check_range` opens an input wider than its declared range."""
+
 MOVES = frozenset({"reshape", "transpose", "broadcast", "slice", "take", "concatenate", "windows"})
 PRODUCTS = frozenset({"multiply", "matmul", "dot"})
-MASKED = frozenset({"shift", "negative"})  # gates that hide their operand with a mask, and then open it
+MASKED = frozenset({"shift", "negative", "check_range", "rank"})  # these hide their operand with a mask, and open it
+OPENING = MASKED | {"permute"}
 
 
 def signed_bits(low: int, high: int) -> int:
@@ -35,6 +39,9 @@ class Gate(NamedTuple):
     - `number`: the public scalar `low`.
     - `shift`: the attributes are the width of the operand in bits, and how many of them are dropped.
     - `negative`: 1 where the operand is below 0, else 0. The attribute is the width of the operand.
+    - `check_range`: its operand, an input. The attributes are the width of the check and the number of the input.
+    - `rank`: each element's position in a stable sort. The operand is not negative, and the attribute is its width.
+    - `permute`: as in a plan.
     """
 
     kind: str

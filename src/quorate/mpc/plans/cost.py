@@ -7,7 +7,16 @@ from typing import NamedTuple
 
 from quorate.model.units import MIB
 from quorate.mpc.plans.circuit import Circuit, Gate
-from quorate.mpc.plans.schedule import COIN_ELEMENTS, COMPARED_BITS_MIN, ELEMENT_BYTES, FOLD, UNFOLDED_MAX, order_of
+from quorate.mpc.plans.schedule import (
+    COIN_ELEMENTS,
+    COMPARED_BITS_MIN,
+    DIGIT_BITS,
+    ELEMENT_BYTES,
+    FOLD,
+    UNFOLDED_MAX,
+    batch_range_checks,
+    order_of,
+)
 
 # A unit of fuel is about one nanosecond of a party's work without numba.
 FUEL_OF_GATE = 50_000
@@ -90,6 +99,78 @@ class _Tally:
         self.send(3, lanes * (1 + 2 * terms + 2))
         self.unchecked_terms = self.unchecked_words = 0
 
+    def open(self, gates: list[Gate]) -> None:
+        checked = [gate for gate in gates if gate.kind == "check_range"]
+        for batch in batch_range_checks(checked):
+            self.check_ranges([(piece.size, checked[piece.index].attributes[0]) for piece in batch])
+        if masked := [gate for gate in gates if gate.kind in ("shift", "negative")]:
+            self.masked(masked)
+        for gate in gates:
+            if gate.kind == "rank":
+                self.rank(gate.size, gate.attributes[0])
+            elif gate.kind == "permute":
+                rows, columns = gate.shape[0], gate.size // gate.shape[0]
+                self.open_positions(self.lanes, rows, 0 if gate.attributes[0] else columns)
+                if gate.attributes[0]:
+                    self.shuffle(self.lanes, rows, columns)
+
+    def multiply(self, words: int, terms: int) -> None:
+        self.send(1, words)
+        self.unchecked_terms += terms
+
+    def open_masked(self, elements: int) -> None:
+        self.check(self.lanes)
+        self.fuel += FUEL_OF_MASKED * elements
+        self.send(1, 2 * self.lanes * elements)
+
+    def check_ranges(self, pieces: list[tuple[int, int]]) -> None:
+        """Count one batch. Each piece is a number of elements and their width."""
+        elements = sum(size for size, _ in pieces)
+        self.open_masked(elements)
+        self.hold(2 * elements * MASKED_BYTES // ELEMENT_BYTES)
+        self.multiply(elements, elements)
+        self.coin()
+        self.multiply(len(pieces), elements)
+        products = sum(2 * size * (5 * bits - 6) for size, bits in pieces)
+        self.send(max(4 + (bits - 3).bit_length() for _, bits in pieces), products)
+        self.unchecked_terms += products
+        self.check(1)
+        self.send(1, 2 * 3 * len(pieces))
+
+    def shuffle(self, lanes: int, rows: int, columns: int) -> None:
+        words = lanes * rows * (columns + 1)
+        self.multiply(lanes * rows, 4 * columns)
+        self.send(3, 3 * words)
+        self.fuel += FUEL_OF_SENT_OR_CHECKED * 4 * words
+        self.unchecked_words += 4 * words
+        self.hold(COPIES * words)
+
+    def open_positions(self, lanes: int, rows: int, columns: int) -> None:
+        self.shuffle(lanes, rows, 1 + columns)
+        self.check(lanes)
+        self.send(1, 2 * lanes * rows)
+
+    def rank(self, rows: int, width: int) -> None:
+        self.open_masked(rows)
+        held_words = rows * (3 * width + MASKED_BYTES // ELEMENT_BYTES)
+        self.live_words += held_words
+        for done in range(0, width - 1, DIGIT_BITS):
+            bits = min(DIGIT_BITS, width - 1 - done)
+            self.send(4 * bits, 4 * bits * rows)
+            self.unchecked_terms += 4 * bits * rows
+            if done:
+                self.open_positions(1, rows, bits)
+            for at in range(1, bits):
+                self.multiply(rows << at, rows << at)
+            self.multiply(rows, rows << bits)
+            if done:
+                self.shuffle(1, rows, 1)
+        if self.lanes > 1:
+            self.open_positions(1, rows, 0)
+            self.shuffle(self.lanes, rows, 1)
+        self.hold(0)
+        self.live_words -= held_words
+
     def masked(self, gates: list[Gate]) -> None:
         self.check(self.lanes)
         elements = sum(gate.size for gate in gates)
@@ -120,7 +201,7 @@ def cost_of(circuit: Circuit) -> PlanCost:
         if group.kind == "products":
             tally.products(members)
         elif group.kind == "masked":
-            tally.masked([gate for gate, _ in members])
+            tally.open([gate for gate, _ in members])
         tally.live_words -= lanes * sum(gates[at].size for at in group.spent)
     result_words = lanes * (order.output_elements + order.tag_elements)
     tally.live_words += COPIES // 2 * result_words

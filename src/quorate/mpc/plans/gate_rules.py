@@ -91,6 +91,24 @@ def _negative(of: Sequence[Gate], _: _Numbers) -> _Form:
     return of[0].shape, 0, 1
 
 
+def _check_range(of: Sequence[Gate], _: _Numbers) -> _Form:
+    return of[0].shape, of[0].low, of[0].high
+
+
+def _rank(of: Sequence[Gate], _: _Numbers) -> _Form:
+    (keys,) = of
+    require(len(keys.shape) == 1, f"the keys have the shape {keys.shape}, which cannot be ranked", "one axis")
+    return keys.shape, 0, keys.size - 1
+
+
+def _permute(of: Sequence[Gate], attributes: _Numbers) -> _Form:
+    (positions, x), (is_inverse,) = of, attributes
+    require(positions.kind == "rank", "the positions are not the result of rank")
+    require(x.shape[:1] == positions.shape, f"the shapes {positions.shape} and {x.shape} do not fit together")
+    require(is_inverse in (0, 1), f"the attribute is {is_inverse}, which is out of range", "0 or 1")
+    return x.shape, x.low, x.high
+
+
 def _reshape(of: Sequence[Gate], shape: _Numbers) -> _Form:
     (x,) = of
     require(prod(shape) == x.size, f"the shape {x.shape} cannot become {shape}")
@@ -146,6 +164,9 @@ FORMS: dict[str, Callable[[Sequence[Gate], _Numbers], _Form]] = {
     "cumsum": _cumsum,
     "shift": _shift,
     "negative": _negative,
+    "check_range": _check_range,
+    "rank": _rank,
+    "permute": _permute,
     "reshape": _reshape,
     "transpose": _transpose,
     "broadcast": _broadcast,

@@ -22,6 +22,9 @@ _ARITHMETIC: dict[str, Callable[..., Any]] = {
     # On average the parties get x / 2^dropped + 1. This is the nearest integer.
     "shift": lambda x, _, dropped: (x >> dropped) + ((x >> dropped - 1) & 1) + 1,
     "negative": lambda x, _: np.where(x < 0, 1, 0),
+    "check_range": lambda x, *_: x,
+    "rank": lambda x, _: np.argsort(np.argsort(x, kind="stable")),
+    "permute": lambda positions, x, is_inverse: x[positions.astype(int) if is_inverse else np.argsort(positions)],
 }
 
 

@@ -6,9 +6,10 @@ Both the party and the cost model (`cost.py`) follow this order.
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Iterator, Sequence
 from typing import Literal, NamedTuple
 
-from quorate.mpc.plans.circuit import MASKED, PRODUCTS, Circuit
+from quorate.mpc.plans.circuit import OPENING, PRODUCTS, Circuit, Gate
 
 ELEMENT_BYTES = 8
 COIN_ELEMENTS = 4
@@ -21,6 +22,10 @@ BLOCK = 1000
 """The number of result elements that one authentication tag covers."""
 COMPARED_BITS_MIN = 3
 """The minimum width of a comparison, whose adder needs a bit between its lowest and its highest."""
+DIGIT_BITS = 3
+"""The number of bits by which each pass of `rank` sorts."""
+RANGE_BATCH_ELEMENTS = 1 << 14
+"""The ranges of at most this many numbers are checked at once, which bounds a party's memory."""
 
 
 class GateGroup(NamedTuple):
@@ -63,7 +68,7 @@ def order_of(circuit: Circuit) -> GateOrder:
     turns: defaultdict[tuple[int, int, int], list[int]] = defaultdict(list)
     for number, gate in enumerate(gates):
         openings, products = max((levels[at] for at in gate.operands), default=(0, 0))
-        if gate.kind in MASKED:
+        if gate.kind in OPENING:
             turn = (openings + 1, 0, -1)
         elif gate.kind in PRODUCTS and all(gates[at].secret for at in gate.operands):
             turn = (openings, products + 1, -1)
@@ -83,3 +88,29 @@ def order_of(circuit: Circuit) -> GateOrder:
         input_elements=sum(gate.size for gate in gates if gate.kind == "input"),
         output_elements=sum(gates[at].size for at in circuit.outputs),
     )
+
+
+class InputPiece(NamedTuple):
+    """`size` elements from `start` of the flattened operand of the gate at `index`."""
+
+    index: int
+    start: int
+    size: int
+
+
+def batch_range_checks(gates: Sequence[Gate]) -> Iterator[list[InputPiece]]:
+    """Cut the elements of these `check_range` gates, in their order, into full batches and a last one."""
+    batch: list[InputPiece] = []
+    room = RANGE_BATCH_ELEMENTS
+    for index, gate in enumerate(gates):
+        start = 0
+        while size := min(room, gate.size - start):
+            batch.append(InputPiece(index, start, size))
+            start += size
+            room -= size
+            if not room:
+                yield batch
+                batch = []
+                room = RANGE_BATCH_ELEMENTS
+    if batch:
+        yield batch

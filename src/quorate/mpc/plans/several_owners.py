@@ -1,7 +1,7 @@
 """Builds plans whose inputs belong to several owners, and analyses what a result can reveal about an owner's rows.
 
-An owner could submit shares of out-of-range numbers, which a mask would not hide. So such a plan must not open any
-masked value.
+An owner could submit shares of out-of-range numbers, which a mask would not hide. So such a plan may open a
+masked value only if it has checked the ranges of the inputs on which that value depends.
 """
 
 from __future__ import annotations
@@ -58,8 +58,12 @@ def sum_plan(owners: int, each: PlanInput) -> Plan:
 
 
 def require_closed(circuit: Circuit) -> None:
-    """Raise BadPlan if the circuit opens masked values, or is `silent`: its parties would then check no shares."""
-    if any(gate.kind in MASKED for gate in circuit.gates):
+    """Raise BadPlan if the circuit opens values of unchecked inputs, or is `silent`, and so checks no shares."""
+    is_unchecked: list[bool] = []
+    for gate in circuit.gates:
+        inherits = gate.kind != "check_range" and any(is_unchecked[at] for at in gate.operands)
+        is_unchecked.append(gate.kind == "input" or inherits)
+    if any(gate.kind in MASKED and unchecked for gate, unchecked in zip(circuit.gates, is_unchecked, strict=True)):
         message = (
             "the plan compares or rounds, which reveals masked values that an owner with out-of-range data could unmask"
         )
