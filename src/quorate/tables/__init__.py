@@ -3,6 +3,7 @@
 `source.py` defines access to a table's cells. `csv_source.py` implements it for CSV: it locates the cells with
 `encoding.py`, `dialect.py`, `grid.py`, `header.py` and `body.py`, and parses them with `text_numbers.py`.
 `data_table.py` drops rows with missing values or totals, and `fixed_point.py` converts the rest to integers.
+`frame_columns.py` reads columns as pandas sees them, with their missing values, and reads identifiers.
 """
 
 from __future__ import annotations
@@ -64,7 +65,8 @@ def table(
         sheet: The name or the number of a workbook's sheet.
         quotes: `enclose` if quotation marks enclose fields, or `text` if they are ordinary characters.
         missing: How to treat empty cells: `drop` their rows, `drop-text` to also drop rows with text in place of a
-            number, or `zero`. Default: they are an error.
+            number, or `zero`. Default: they are an error, unless the program has `style="pandas"` and
+            `columns` is omitted.
         totals: Whether to `keep` or `drop` rows that contain the totals of other rows.
         rows: The rows that are data, such as `"2-40,45"`, `"5-"` or a list of numbers. They are not searched for
             totals. Rows count as in a spreadsheet, but from 0 in Parquet files and in memory.

@@ -25,7 +25,7 @@ from quorate.tables.numbers import Numbers
 from quorate.tables.options import ReadingOptions
 from quorate.tables.selection import offer_skipping_few, require_rows
 from quorate.tables.source import LABEL_COLUMNS_MAX, Source, folded, rows_in_words
-from quorate.tables.spelling import Kind
+from quorate.tables.spelling import NA_MARKERS, Kind
 from quorate.tables.text_column import TextColumn, column_with
 from quorate.tables.text_numbers import numbers_of, proved_marks
 from quorate.tables.total_labels import labels_of
@@ -125,6 +125,10 @@ class CsvSource(Source):
 
     def cells(self, index: int) -> TextColumn:
         return self._grid.columns[index].take(self._body.rows)
+
+    def _find_nulls(self, index: int) -> Any:
+        texts, codes = self.cells(index).distinct()
+        return np.array([text.strip() in NA_MARKERS for text in texts], bool)[codes]
 
     def _read_numbers(self, index: int) -> Numbers:
         cells = self._without_footnotes(self.cells(index))

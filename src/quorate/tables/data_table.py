@@ -5,6 +5,7 @@ from __future__ import annotations
 import difflib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Any, NamedTuple, TypeVar
 
 import numpy as np
@@ -27,12 +28,34 @@ KEEP = Choice({"totals": "keep"}, "count every row")
 class _Use(NamedTuple):
     title: str
     as_text: bool = False
+    in_frame: bool = False  # whether `frame_columns.py` reads the column, for which a missing cell is no error
 
 
 class _Statement(NamedTuple):
     places: int | None = None
     within: Any = None  # the range that the user has stated
     listed: Any = None  # the categories that the user has stated
+
+
+class ColumnView(NamedTuple):
+    """The cells of one column in the used `rows`, which are indexes into the `source`, for `frame_columns.py`."""
+
+    title: str
+    source: Source
+    position: int
+    rows: Any
+    labels: Any
+    is_missing: Any
+    is_text: bool
+    """Whether the column has texts or a categorical type, and nothing was stated about it."""
+    convert: Callable[[Any], Column]
+    """Converts some of the rows, none of which may be missing."""
+    derived: dict[bytes | None, tuple[Column, Column | None]]
+    """A cache, by the salt for identifiers. The table empties it when the rows or the stated range change."""
+
+    def list_cells(self) -> list[Any]:
+        cells = list(self.source.cells(self.position))
+        return cells if len(self.rows) == len(cells) else [cells[at] for at in self.rows]
 
 
 class DataTable(Mapping[str, Column]):
@@ -67,6 +90,7 @@ class DataTable(Mapping[str, Column]):
         self._places: int | None = None
         self._stated: dict[str, _Statement] = {}
         self._read: dict[str, Column] = {}
+        self._derived: dict[str, dict[bytes | None, tuple[Column, Column | None]]] = {}
         self._chosen: list[_Use] = []
         self._used: list[_Use] = []
         self._kept: Any = None
@@ -121,7 +145,7 @@ class DataTable(Mapping[str, Column]):
 
         They see its size and ranges, but not the names of its columns.
         """
-        return "; ".join((_counted(self.rows, "row"), *map(str, self._read.values())))
+        return "; ".join((_counted(self.rows, "row"), *map(str, self._list_read().values())))
 
     @property
     def reading(self) -> str:
@@ -200,6 +224,19 @@ class DataTable(Mapping[str, Column]):
                 raise BadTable(what_is_wrong(cells[at]), field=self.place(name, at), fix=fix)
         return [str(cell).strip() for cell in cells]
 
+    def view(self, name: str, *, as_text: bool = False) -> ColumnView:
+        """Use a column whose missing cells are no error, and return its cells. For internal use."""
+        title = self.title(name)
+        is_text = as_text or self._holds_text(title)
+        use = _Use(title, is_text, in_frame=True)
+        self._add(use)
+        rows = self._rows()
+        is_missing = self._find_missing(use)[rows] & (self._options.missing != "zero" or not self._is_numeric(use))
+        convert, derived = partial(self._convert_present, title), self._derived.setdefault(title, {})
+        return ColumnView(
+            title, self._source, self._index(title), rows, self._label_rows(), is_missing, is_text, convert, derived
+        )
+
     def place(self, name: str, at: int) -> str:
         """Return the position of a cell in the table's file as text, for error messages.
 
@@ -240,8 +277,59 @@ class DataTable(Mapping[str, Column]):
                 )
             self._stated[title] = _Statement(digits.get(title, self._places), ends.get(title), listed.get(title))
             self._read.pop(title, None)
+            self._derived.pop(title, None)
             if not self._drops_gaps and self._options.totals != "drop":
-                self._read[title] = self[title]
+                self._read_early(title)
+
+    def _read_early(self, title: str) -> None:
+        """Report a column's errors at once, unless it has missing cells: only its use shows whether they are errors."""
+        try:
+            self._read[title] = self[title]
+        except BadTable:
+            if not self._find_missing(_Use(title))[~self._find_unwanted()].any():
+                raise
+
+    def _holds_text(self, title: str) -> bool:
+        if title in self._stated:
+            return False
+        index, is_wanted = self._index(title), ~self._find_unwanted()
+        if (typed := self._source.find_categories(index)) and typed[0]:
+            return True
+        if not np.isnan(self._source.numbers(index).floats[is_wanted]).all():
+            return False
+        cells = self._cells(title, np.flatnonzero(is_wanted & ~self._source.nulls(index)))
+        return bool(cells) and all(isinstance(cell, str) for cell in cells)
+
+    def _find_missing(self, use: _Use) -> Any:
+        """Return a mask of the cells that a frame treats as missing. A stated category, such as NA, is a value."""
+        index = self._index(use.title)
+        if self._is_numeric(use):
+            return self._source.numbers(index).gaps
+        if use.as_text:
+            return self._source.nulls(index)
+        listed = set(map(str, self._statement(use.title).listed))
+        cells = zip(self._source.cells(index), self._source.nulls(index), strict=True)
+        return np.array(
+            [
+                (is_null or is_absent(one)) and not (isinstance(one, str) and one.strip() in listed)
+                for one, is_null in cells
+            ]
+        )
+
+    def _convert_present(self, title: str, rows: Any) -> Column:
+        listed = self._statement(title).listed
+        if listed is None:
+            return self._column(title, rows)
+        # pandas turns a column of integer codes into floats as soon as one of them is missing.
+        names = set(map(str, listed))
+        cells = [
+            int(cell) if isinstance(cell, float) and cell.is_integer() and str(cell) not in names else cell
+            for cell in self._cells(title, rows)
+        ]
+        return categories_of(cells, title, listed, lambda at: self._place(title, rows[at]))
+
+    def _list_read(self) -> dict[str, Column]:
+        return self._read | {title: found[None][0] for title, found in self._derived.items() if None in found}
 
     def _key_by_title(self, stated: object, option: str) -> dict[str, Any]:
         if not isinstance(stated, Mapping):
@@ -306,6 +394,7 @@ class DataTable(Mapping[str, Column]):
         kept = self._rows_for(used)
         if self._kept is not None and not np.array_equal(kept, self._kept):
             self._read.clear()
+            self._derived.clear()
             self._rows_changed = True
         self._used = used
         self._kept = kept
@@ -334,7 +423,8 @@ class DataTable(Mapping[str, Column]):
         if not doubt:
             return
         rows = np.setdiff1d(np.flatnonzero(is_kept), self._dropped(totals))
-        for use in [use for use in used if not self._options.missing and self._gaps(use)[rows].any()][:1]:
+        complete = [use for use in used if not use.in_frame]
+        for use in [use for use in complete if not self._options.missing and self._gaps(use)[rows].any()][:1]:
             unclear = [*totals.doubtful, *totals.trailing, *totals.nested]
             if self._is_numeric(use) and self._gaps(use)[unclear].all():
                 self._column(use.title, rows)  # raises the missing-value error, whose fix also removes these rows
@@ -346,6 +436,8 @@ class DataTable(Mapping[str, Column]):
         if self._is_numeric(use):
             numbers = self._source.numbers(index)
             return np.isnan(numbers.floats) if self._options.missing == "drop-text" else numbers.gaps
+        if use.as_text and use.in_frame:
+            return self._source.nulls(index)
         if use.as_text:
             return np.array([is_absent(cell) for cell in self._source.cells(index)])
         texts = [str(cell).strip() for cell in self._source.cells(index)]
@@ -403,7 +495,7 @@ class DataTable(Mapping[str, Column]):
         totals = self._totals(self._used)
         kept = totals.namesakes
         titles: dict[str, list[str]] = {}
-        for title, column in self._read.items():
+        for title, column in self._list_read().items():
             if column.categories:
                 continue
             numbers = self._source.numbers(self._index(title))
@@ -411,8 +503,8 @@ class DataTable(Mapping[str, Column]):
                 *numbers.remarks,
                 *([f"rounded to {_counted(column.places, 'place')}"] if column.rounded else []),
             ]
-            if zeros := np.count_nonzero(numbers.gaps[self._rows()]):
-                remarks.append(f"{_counted(int(zeros), 'missing value')} as 0")
+            if gaps := np.count_nonzero(numbers.gaps[self._rows()]):
+                remarks.append(_counted(int(gaps), "missing value") + " as 0" * (self._options.missing == "zero"))
             if remarks:
                 titles.setdefault(", ".join(remarks), []).append(title)
         parts = [f"kept {self._in_words(kept)}, labelled like a total but not a sum"] if kept else []

@@ -79,6 +79,9 @@ def fixed_column(numbers: Numbers, name: str, places: int | None, within: Sequen
             limit=f"0 to {PLACES_MAX}",
             fix="pass an integer such as 2",
         )
+    if not len(numbers.floats):  # every cell is missing
+        places = places or 0
+        return Column(name, np.zeros(0, np.int64), places, *_stated_range(within or (0, 1), places, name))
     integers, places, is_cut = rounded(numbers, places, name, where)
     if is_cut and within is not None:
         bound = Fraction(max(abs(end) for end in _stated_range(within, PLACES_MAX, name)), 10**PLACES_MAX)

@@ -58,6 +58,14 @@ class ParquetSource(Source):
             self._cells[index] = np.ma.concatenate(parts) if any(map(np.ma.is_masked, parts)) else np.concatenate(parts)
         return self._cells[index]
 
+    def find_categories(self, index: int) -> tuple[list[Any], Any] | None:
+        if not pa.types.is_dictionary(self.schema.types[index]):
+            return None
+        with self._translate_errors():
+            listed = dict.fromkeys(one for chunk in self._chunks(index) for one in _array_of(chunk.dictionary))
+        codes = {one: code for code, one in enumerate(listed)}
+        return list(listed), np.array([codes.get(cell, -1) for cell in self.cells(index)])
+
     def _label_columns(self) -> dict[int, TextColumn]:
         texts = [at for at, kind in enumerate(self.schema.types) if _is_text(kind)][:LABEL_COLUMNS_MAX]
         columns: dict[int, TextColumn] = {}

@@ -44,6 +44,7 @@ class Source(ABC):
 
     def __init__(self) -> None:
         self._numbers: dict[int, Numbers] = {}
+        self._nulls: dict[int, Any] = {}
         self._totals_by_use: dict[tuple[int, ...], Totals] = {}
 
     @abstractmethod
@@ -56,6 +57,19 @@ class Source(ABC):
 
     def _read_numbers(self, index: int) -> Numbers:
         return numbers_in(self.cells(index))
+
+    def nulls(self, index: int) -> Any:
+        """Return a mask of the cells that pandas would see as missing."""
+        if index not in self._nulls:
+            self._nulls[index] = self._find_nulls(index)
+        return self._nulls[index]
+
+    def _find_nulls(self, index: int) -> Any:
+        return np.array([_is_null(cell) for cell in self.cells(index)], bool)
+
+    def find_categories(self, index: int) -> tuple[list[Any], Any] | None:
+        """Return the categories that a column's type lists and each cell's index among them, or None."""
+        return None
 
     def totals(self, used: Sequence[int]) -> Totals:
         if used and tuple(used) not in self._totals_by_use:
@@ -114,6 +128,11 @@ class ArraySource(Source):
         self.pandas_index = source.index if hasattr(source, "iloc") else None
         self.names = [str(name) for name, _ in named]
         self._arrays = [array_of(cells) for _, cells in named]
+        self._categoricals = {
+            at: getattr(cells, "array", cells)
+            for at, (_, cells) in enumerate(named)
+            if getattr(getattr(cells, "dtype", None), "name", "") == "category"
+        }
         self.rows = range(self._arrays[0].size if named else 0)
         for name, array in zip(self.names, self._arrays, strict=True):
             if array.shape != (len(self.rows),):
@@ -125,6 +144,16 @@ class ArraySource(Source):
 
     def cells(self, index: int) -> Any:
         return self._arrays[index]
+
+    def find_categories(self, index: int) -> tuple[list[Any], Any] | None:
+        found = self._categoricals.get(index)
+        return None if found is None else (found.categories.tolist(), found.codes)
+
+
+def _is_null(cell: Any) -> bool:
+    if isinstance(cell, str | int):
+        return False
+    return cell is None or cell is np.ma.masked or str(cell) in ("nan", "NaN", "<NA>", "NaT")
 
 
 def folded(name: object) -> str:

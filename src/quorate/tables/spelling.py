@@ -10,6 +10,10 @@ STORED = "\x1f"
 """A suffix for a workbook cell that is stored as a number, so its decimal point is certain. `str.strip` removes it."""
 LETTERS_MAX = 100  # a longer cell is neither a number nor a gap
 TRUTHS = {"true": 1, "false": 0}
+NA_MARKERS = frozenset(
+    ("", "NA", "N/A", "n/a", "<NA>", "#NA", "#N/A", "#N/A N/A", "NULL", "null", "None", "NaN", "nan", "-NaN", "-nan")
+) | {"1.#IND", "-1.#IND", "1.#QNAN", "-1.#QNAN"}
+"""The cells of a file that pandas reads as missing. Most other gaps, such as F or unknown, are values among texts."""
 _MINUS = "-−–‐‑－"
 _CURRENCY = (
     r"(?:[A-Z]{0,2}\$|[£¥￥元円\u20a0-\u20bf]|S?Fr\.|kr\.?|Rs\.?|zł|Kč|Ft|lei|руб\.?|[Ee]uros?"

@@ -71,12 +71,15 @@ def chosen_sheet(book: Any, names: list[str], wanted: str) -> Any:
 
 
 def text_of(cell: object, stored: str, type_mark: str) -> str:
-    """Return a cell as text. Append `type_mark` to any value that is not text, or else `stored` to a fraction."""
+    """Return a cell as text. Append `type_mark` to any value that is not text, or else `stored` to a fraction, or
+    to an integer with more than the 15 digits that spreadsheets keep."""
     if type_mark and not isinstance(cell, str):
         return text_of(cell, "", "") + type_mark
     if not isinstance(cell, float):
         return str(cell)
-    return str(int(cell)) if cell.is_integer() and abs(cell) < 1e19 else f"{cell!r}{stored}"
+    if cell.is_integer() and abs(cell) < 1e19:
+        return f"{int(cell)}{stored if abs(cell) >= 1e15 else ''}"
+    return f"{cell!r}{stored}"
 
 
 def list_names(sheet: Any) -> list[str]:
