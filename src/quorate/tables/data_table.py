@@ -286,7 +286,7 @@ class DataTable(Mapping[str, Column]):
         try:
             self._read[title] = self[title]
         except BadTable:
-            if not self._find_missing(_Use(title))[~self._find_unwanted()].any():
+            if not self._gaps(_Use(title))[~self._find_unwanted()].any():
                 raise
 
     def _holds_text(self, title: str) -> bool:
@@ -304,7 +304,10 @@ class DataTable(Mapping[str, Column]):
         """Return a mask of the cells that a frame treats as missing. A stated category, such as NA, is a value."""
         index = self._index(use.title)
         if self._is_numeric(use):
-            return self._source.numbers(index).gaps
+            numbers = self._source.numbers(index)
+            # Among labels such as 1 and 3a, which may be read for their presence alone, X is a label too.
+            has_labels = (np.isnan(numbers.floats) & ~numbers.gaps)[self._rows()].any()
+            return self._source.nulls(index) if has_labels else numbers.gaps
         if use.as_text:
             return self._source.nulls(index)
         listed = set(map(str, self._statement(use.title).listed))

@@ -27,6 +27,7 @@ _WRAPPED_DIGITS = re.compile(r"""(0|-?[1-9][0-9]*)\.0|'([0-9]+)|="([^"]+)\"""")
 """An integer that was saved as a float, or an identifier that is protected from a spreadsheet."""
 _SCIENTIFIC = re.compile(r"-?[0-9](?:[.,][0-9]+[eE]\+?|[eE]\+)[0-9]{1,3}")
 _FORMATTED = re.compile(r"[1-9][0-9]{0,2}(?:[,'’\xa0\u202f][0-9]{3})+(?:[.,]0+)?|[0-9]+(?:,0+|\.00+)")
+_GROUPED = re.compile(r"[1-9][0-9]{0,2}(?:[. ][0-9]{3})+")
 
 
 class FrameColumn(NamedTuple):
@@ -114,14 +115,16 @@ def _list_identifiers(table: DataTable, view: ColumnView) -> list[str]:
         text = "" if is_missing else _spell_identifier(cell)
         if text is None:
             raise _refuse_identifier(table.place(view.title, at), cell, _explain_damage(cell))
-        if text in NA_MARKERS:
+        if text in NA_MARKERS or not text.strip("-–—.?"):
             fix = Fix(
                 "enter the identifier, or leave out the row with ",
                 Options(skip_rows=str(view.source.rows[view.rows[at]])),
             )
             raise BadTable("the identifier is missing", field=table.place(view.title, at), fix=fix)
         texts.append(text)
-    if all(text.isdigit() or _FORMATTED.fullmatch(text) for text in texts):
+    # Some registers write identifiers such as 943 476 591 on purpose, but then all of them have the same length.
+    is_uneven = len(set(map(len, texts))) > 1
+    if all(text.isdigit() or _FORMATTED.fullmatch(text) or (is_uneven and _GROUPED.fullmatch(text)) for text in texts):
         for at in [at for at, text in enumerate(texts) if not text.isdigit()][:1]:
             raise _refuse_identifier(table.place(view.title, at), cells[at], "is formatted like an amount")
     long = [at for at, text in enumerate(texts) if len(text) > SPREADSHEET_DIGITS and text.isdigit()]

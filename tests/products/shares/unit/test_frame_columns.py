@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -14,8 +15,9 @@ import numpy as np
 import pandas as pd
 import xlsxwriter
 
-from quorate.errors import BadTable
-from quorate.tables import DataTable, aligned, table
+from quorate.errors import BadTable, OwnerRange, RowsNotAligned
+from quorate.products.shares.client.owners.inputs import OwnNumbers, numbers_of
+from quorate.tables import Column, DataTable, aligned, table
 from quorate.tables.frame_columns import IDENTIFIER_BITS, read_column, read_identifiers
 
 SALT = bytes(range(32))
@@ -119,16 +121,17 @@ def test_text_among_numbers_names_its_cell(tmp_path: Path, second: str) -> None:
 def test_what_distinguishes_identifiers() -> None:
     assert len(set(digests_of("0123", "123", "ab", "AB", "12e34", 2**60, 2**60 + 1))) == 7
     assert digests_of("Zoe\u0308", '="007"', "'007") == digests_of("Zo\xeb", "007", "007")
+    assert len(set(digests_of("943 476 591", "123.456.789"))) == 2
     assert digests_of("a") != digests_of("a", salt=bytes(32))
 
 
 @pytest.mark.parametrize(
     ("cell", "cause"),
     [
-        *((cell, "is missing") for cell in (None, np.nan, pd.NA, " ", "NA")),
+        *((cell, "is missing") for cell in (None, np.nan, pd.NA, " ", "NA", "-")),
         *((cell, "scientific notation") for cell in ("1.23E+11", "1,23E+11", "1e+16")),
         *((cell, "may have lost digits") for cell in (2.0**53, np.float32(2**24), 1.5, np.inf)),
-        *((cell, "like an amount") for cell in ("1,234", "12.00")),
+        *((cell, "like an amount") for cell in ("1,234", "12.00", "1.234.567")),
         (True, "neither text nor an integer"),
     ],
 )
@@ -144,3 +147,76 @@ def test_long_identifiers_that_a_spreadsheet_rounded(tmp_path: Path) -> None:
     with pytest.raises(BadTable, match=r"row 3 .*may have lost digits"):
         read_identifiers(given, "id", SALT)
     assert given["id"].integers.tolist() == [17, 4111111111111110, 5]
+
+
+def contribute(source: Any, rows: int, *requests: str, key: str = "") -> OwnNumbers:
+    """Read the inputs of an owner. Each request is a name, followed by its role if it has one."""
+    ranges = {"presence": (0, 0, 1), "identifier": (0, 0, 2**IDENTIFIER_BITS - 1)}
+    kinds = {"weight": (2, -500, 20000), "sex": (0, 0, 1, ("M", "F"))}
+    pairs = [request.partition(" ")[::2] for request in requests]
+    work: Any = SimpleNamespace(
+        columns=[Column(name, None, *ranges.get(role, kinds.get(name, (0, 3, 5000)))) for name, role in pairs],
+        roles=[role for _, role in pairs],
+        own=[range(len(pairs))],
+        shapes=[(rows,)],
+        sheet=SimpleNamespace(key=key, salt=SALT),
+        rounded_to_integers=set(),
+        is_average=False,
+    )
+    return numbers_of(work, 0, source)
+
+
+@pytest.mark.parametrize("kind", ["csv", "xlsx", "parquet", "frame"])
+def test_an_owner_serves_every_role(tmp_path: Path, kind: str) -> None:
+    requests = ("weight optional", "weight presence", "sex presence", "sex optional", "smokes presence", "person")
+    arrays = contribute(saved(tmp_path, kind, PEOPLE), 4, "person identifier", *requests).arrays
+    assert {array.dtype for array in arrays} == {np.dtype(np.int64)}
+    assert [array.tolist() for array in arrays] == [
+        digests_of(*PEOPLE["person"]),
+        [7050, -500, -325, 8100],
+        [1, 0, 1, 1],
+        [1, 1, 0, 1],
+        [0, 1, 0, 1],
+        [1, 0, 1, 1],
+        PEOPLE["person"],
+    ]
+
+
+def test_an_owner_orders_and_drops_the_rows_of_all_roles_together(tmp_path: Path) -> None:
+    ordered = contribute({"k": ["b", "a"], "n": [7, None]}, 2, "n optional", "n presence", key="k")
+    assert [array.tolist() for array in ordered.arrays] == [[3, 7], [0, 1]]
+    given = from_text(tmp_path, "id,n,m\na,4,9\nNA,oops,5\nc,6,\nd,8,30\n", missing="drop")
+    arrays = contribute(given, 2, "n", "m optional", "id identifier").arrays
+    assert [array.tolist() for array in arrays] == [[4, 8], [9, 30], digests_of("a", "d")]
+
+
+def test_presence_alone_accepts_labels_that_look_like_numbers_or_gaps(tmp_path: Path) -> None:
+    given = from_text(tmp_path, "stage,n\n1,4\n3a,9\nX,2\n,7\n")
+    assert contribute(given, 4, "stage presence").arrays[0].tolist() == [1, 1, 1, 0]
+
+
+def test_what_an_owner_must_correct() -> None:
+    with pytest.raises(RowsNotAligned, match=r"^row 2 of the table, column id: .*same as in row 0"):
+        contribute({"id": ["12", "012", 12.0]}, 3, "id identifier")
+    for name in ("weight", "sex"):
+        with pytest.raises(BadTable, match=rf"the cell is missing.*missing=\['{name}'\] in qs\.expect"):
+            contribute(PEOPLE, 4, name)
+    with pytest.raises(OwnerRange, match=r"^row 2 .*the value 2 "):
+        contribute({"n": [None, 4, 2]}, 3, "n optional")
+    with pytest.raises(BadTable, match=r"^row 1 .*4\.5 is not an integer"):
+        contribute({"n": [None, 4.5]}, 2, "n optional")
+    with pytest.raises(BadTable, match="'a' is not a number"):
+        contribute({"n": [None, "a"]}, 2, "n optional")
+    with pytest.raises(BadTable, match="'U' is not among the categories"):
+        contribute({"sex": [None, "U"]}, 2, "sex optional")
+
+
+def test_a_column_is_recognised_in_every_role() -> None:
+    cells = {"a": [4, None, 9], "b": [5, 6, 7], "c": [8, 9, 10]}
+    for missing, rows in (("drop", 2), ("zero", 3)):
+        (earlier,) = contribute(table({"weight": cells["a"]}, missing=missing), rows, "weight").prints
+        assert earlier in contribute(cells, 3, "a optional").prints
+        assert earlier in contribute(cells, 3, "a presence").prints
+    for role in ("optional", "presence", "identifier"):
+        assert contribute(cells, 3, f"b {role}").prints == contribute(cells, 3, "b").prints
+        assert contribute(cells, 3, f"b {role}").prints != contribute(cells, 3, f"c {role}").prints

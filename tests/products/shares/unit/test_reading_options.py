@@ -23,10 +23,16 @@ GAPS = "town;a;b\nUlm;1.500;2\nKiel;NA;30\nHof;2.750;\nGera;4.000;7\n"
 
 def asked_for(*, is_average: bool) -> SimpleNamespace:
     """As much of a proposal as reading needs: three numbers with one place."""
-    sheet = SimpleNamespace(key="", clip=0)
+    sheet = SimpleNamespace(key="", clip=0, salt=bytes(32))
     columns = [Column("a", None, 1, 0, 10**5)]
     return SimpleNamespace(
-        rounded_to_integers=set(), is_average=is_average, shapes=[(3,)], own=[[0]], columns=columns, sheet=sheet
+        rounded_to_integers=set(),
+        is_average=is_average,
+        shapes=[(3,)],
+        own=[[0]],
+        columns=columns,
+        roles=[""],
+        sheet=sheet,
     )
 
 

@@ -6,6 +6,7 @@ import io
 import os
 import re
 from collections.abc import Collection, Mapping
+from itertools import compress
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -14,9 +15,12 @@ from quorate.client.user_text.user_warnings import print_warning
 from quorate.crypto.digests import digest, keyed
 from quorate.errors import BadTable, InvalidField, OwnerRange, OwnerShape, RowsNotAligned
 from quorate.files.saved_text import decode_text, read_bytes
+from quorate.model.proposal_files import ColumnRole
 from quorate.model.units import DIGEST_BYTES, Digest
 from quorate.products.shares.client.owners.proposal_summary import ProposedWork
-from quorate.tables import FILE_BYTES_MAX, Column, DataTable, table
+from quorate.tables import FILE_BYTES_MAX, Column, DataTable, aligned, table
+from quorate.tables.data_table import ColumnView
+from quorate.tables.frame_columns import FrameColumn, read_column, read_identifiers
 from quorate.tables.rounding import FOUND_PLACES_MAX, PlacesAdvice
 
 NO_ROWS = Digest(bytes(DIGEST_BYTES))  # the value of `OwnNumbers.rows` if there is no key column
@@ -33,6 +37,15 @@ class OwnNumbers(NamedTuple):
     arrays: list[Any]
     rows: Digest
     prints: list[Digest]
+
+
+class _Request(NamedTuple):
+    column: Column
+    role: ColumnRole
+
+    @property
+    def needs_values(self) -> bool:
+        return self.role in ("", "optional")
 
 
 def opened(work: ProposedWork, source: Any, reading: Mapping[str, Any]) -> Any:
@@ -60,9 +73,10 @@ def numbers_of(work: ProposedWork, position: int, source: Any) -> OwnNumbers:
     given, key = opened(work, source, {}), work.sheet.key
     if work.is_average:
         return _encode_vector(_vector(given), columns[0], length, work.sheet.clip)
+    requests = [_Request(work.columns[at], work.roles[at]) for at in work.own[position]]
     try:
-        _read_columns(given, columns, key, work.rounded_to_integers)
-        read = [given[column.name] for column in columns]
+        _declare_columns(given, requests, key, work.rounded_to_integers)
+        read = aligned([given], lambda: _read_columns(given, requests, work.sheet.salt))
     except BadTable as error:
         if isinstance(error.advice, PlacesAdvice):  # an owner cannot choose the decimal places
             error.fix = "ask the proposer to declare more places in qs.expect, or agree on a smaller unit"
@@ -80,13 +94,13 @@ def numbers_of(work: ProposedWork, position: int, source: Any) -> OwnNumbers:
         )
     order = sorted(range(length), key=keys.__getitem__) if key else slice(None)
     rows = keyed(work.sheet.salt, "rows of a join", *(one.encode() for one in sorted(keys))) if key else NO_ROWS
-    prints = [digest("own column", *(cell.encode() for cell in sorted(given.texts(one.name)))) for one in columns]
-    return OwnNumbers([_integers(given, column)[order] for column in columns], rows, prints)
+    arrays = [_integers(given, column, found)[order] for column, found in zip(columns, read, strict=True)]
+    return OwnNumbers(arrays, rows, [one for request in requests for one in _list_prints(given, request)])
 
 
-def _read_columns(given: DataTable, columns: list[Column], key: str, rounded: Collection[Column]) -> None:
-    names = [column.name for column in columns]
-    for name in filter(None, (key, *names)):
+def _declare_columns(given: DataTable, requests: list[_Request], key: str, rounded: Collection[Column]) -> None:
+    columns = [one.column for one in requests if one.needs_values]
+    for name in filter(None, (key, *(one.column.name for one in requests))):
         if not given.titles(name):
             fix = f"pass --header-row or --sheet, {OR_ASK}"
             raise OwnerShape(
@@ -100,16 +114,74 @@ def _read_columns(given: DataTable, columns: list[Column], key: str, rounded: Co
         may_round = column.places or column in rounded or given.get_stated_places(column.name) == 0
         places[column.name] = column.places if may_round else None
     given.state(places, {}, {one.name: one.categories for one in columns if one.categories})
-    given.use(names, texts=[key] if key else [])
+    given.use([one.column.name for one in requests if not one.role], texts=[key] if key else [])
 
 
-def _require_declared_places(given: DataTable, columns: list[Column], read: list[Column]) -> None:
-    lacking = [(asked, found) for asked, found in zip(columns, read, strict=True) if found.places != asked.places]
+def _read_columns(given: DataTable, requests: list[_Request], salt: bytes) -> list[FrameColumn]:
+    for request in requests:
+        if request.role:  # with --missing drop, it may drop rows, whose other cells are then no error
+            _view(given, request)
+    return [_read_request(given, request, salt) for request in requests]
+
+
+def _view(given: DataTable, request: _Request) -> ColumnView:
+    return given.view(request.column.name, as_text=request.role == "identifier")
+
+
+def _read_request(given: DataTable, request: _Request, salt: bytes) -> FrameColumn:
+    name = request.column.name
+    if request.role == "optional":
+        return read_column(given, name)
+    if request.role == "presence":  # the values are not converted, so they may be anything
+        return FrameColumn(Column(name, (~given.view(name).is_missing).astype(np.int64), 0, 0, 1), None)
+    if request.role == "identifier":
+        identifiers = read_identifiers(given, name, salt)
+        _require_distinct(given, identifiers)
+        return FrameColumn(identifiers, None)
+    try:
+        return FrameColumn(given[name], None)
+    except BadTable as error:
+        if given.view(name).is_missing.any():
+            error.extend_fix(f"to keep rows with missing cells, ask the proposer for missing={[name]} in qs.expect")
+        raise
+
+
+def _require_distinct(given: DataTable, identifiers: Column) -> None:
+    first_rows: dict[int, int] = {}
+    for at, identifier in enumerate(identifiers.integers.tolist()):
+        if (first := first_rows.setdefault(identifier, at)) != at:
+            raise RowsNotAligned(
+                f"the identifier is the same as in {given.place(identifiers.name, first)}",
+                field=given.place(identifiers.name, at),
+                fix=f"combine the rows, or keep one row for each {identifiers.name} with --skip-rows",
+            )
+
+
+def _list_prints(given: DataTable, request: _Request) -> list[Digest]:
+    """Return the digests by which a column is recognised if it is contributed again, in the same role or in another.
+
+    They always cover the cells, because the presence of every complete column is the same. A column with missing cells
+    has two: another study may have received it without those rows, or with them as zeros.
+    """
+    if not request.role:
+        versions = [given.texts(request.column.name)]
+    else:
+        view = _view(given, request)
+        texts = [str(cell).strip() for cell in view.list_cells()]
+        present = list(compress(texts, ~view.is_missing))
+        if not present:  # all empty columns of one length are alike
+            return []
+        versions = [texts, present] if len(present) < len(texts) else [texts]
+    return [digest("own column", *(cell.encode() for cell in sorted(texts))) for texts in versions]
+
+
+def _require_declared_places(given: DataTable, columns: list[Column], read: list[FrameColumn]) -> None:
+    lacking = [(asked, one) for asked, one in zip(columns, read, strict=True) if one.values.places != asked.places]
     if not lacking:
         return
-    asked, found = lacking[0]
-    at = int(np.argmax(found.integers % 10**found.places != 0))
-    declaration = {column.name: min(needed.places, FOUND_PLACES_MAX) for column, needed in lacking}
+    asked, (found, presence) = lacking[0]
+    at = int(np.argmax((found.integers % 10**found.places != 0) & (presence is None or presence.integers == 1)))
+    declaration = {column.name: min(needed.values.places, FOUND_PLACES_MAX) for column, needed in lacking}
     raise BadTable(
         f"the value {found.values[at]} is not an integer, but the study declares no decimal places for this column",
         field=given.place(asked.name, at),
@@ -117,13 +189,15 @@ def _require_declared_places(given: DataTable, columns: list[Column], read: list
     )
 
 
-def _integers(given: DataTable, asked: Column) -> Any:
-    name = asked.name
-    integers = given[name].integers
+def _integers(given: DataTable, asked: Column, read: FrameColumn) -> Any:
+    found, presence = read
+    integers = found.integers if presence is None else np.where(presence.integers, found.integers, asked.low)
     for at in np.flatnonzero((integers < asked.low) | (integers > asked.high))[:1]:
-        text = f"the value {given[name].values[at]} is outside the proposed range"
         raise OwnerRange(
-            text, field=given.place(name, at), limit=str(asked), fix=f"leave out the row with --skip-rows, {OR_ASK}"
+            f"the value {found.values[at]} is outside the proposed range",
+            field=given.place(asked.name, at),
+            limit=str(asked),
+            fix=f"leave out the row with --skip-rows, {OR_ASK}",
         )
     return integers
 
