@@ -71,7 +71,8 @@ def words() -> Form:
             for kind in KINDS
         ],
         "plan_cost": _picked(cost, *(name for name in vars(cost) if name.startswith("FUEL_OF_")))
-        | _picked(schedule, "ELEMENT_BYTES", "COIN_ELEMENTS", "FOLD", "UNFOLDED_MAX", "BLOCK", "COMPARED_BITS_MIN"),
+        | _picked(schedule, "ELEMENT_BYTES", "COIN_ELEMENTS", "FOLD", "UNFOLDED_MAX", "BLOCK", "COMPARED_BITS_MIN")
+        | _picked(schedule, "DIGIT_BITS", "RANGE_BATCH_ELEMENTS"),
     }
 
 

@@ -72,14 +72,19 @@ func TestAProvedJobIsNotJudged(t *testing.T) {
 
 func TestPublishedPlans(t *testing.T) {
 	for at, each := range vectors.Read[[]struct {
-		Plan vectors.Hex
-		Cost *plans.Cost
+		Plan   vectors.Hex
+		Cost   *plans.Cost
+		Closed bool
 	}]("plans.json") {
 		var cost plans.Cost
 		err := must.Try(func() { cost = plans.CostOf(must.Get(values.Decode[values.Plan](each.Plan))) })
 		refused := errors.Is(err, fault.BadPlan) || errors.Is(err, fault.MalformedBytes)
 		if refused != (each.Cost == nil) || !refused && cost != *each.Cost {
 			t.Errorf("plan %d: want %v, got %v, %v", at, each.Cost, cost, err)
+		}
+		err = must.Try(func() { plans.RequireClosed(must.Get(values.Decode[values.Plan](each.Plan))) })
+		if (err == nil) != each.Closed {
+			t.Errorf("plan %d for several owners: want %v, got %v", at, each.Closed, err)
 		}
 	}
 }

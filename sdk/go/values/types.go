@@ -2977,6 +2977,13 @@ type Outcome struct {
 
 func (Outcome) ValueNoun() string { return "outcome" }
 
+// An operation of a plan, or a routine, which stands for many such operations and may have several results.
+type OutlineStep struct {
+	Operation  string  `json:"operation"`
+	Operands   []int64 `json:"operands"`
+	Attributes []int64 `json:"attributes"`
+}
+
 // A member's status, which it sends again after a new release. `revision` is that of its `ServiceRecord`. If release
 // `version` is a static site, `site` is the digest of its directory. `halted` is the reason why the service refuses
 // visitors, if it does. `upload_bytes` and `run_ms` are the release's limits.
@@ -3318,13 +3325,15 @@ func (ProposalFile) ValueNoun() string { return "proposal_file" }
 
 // The part of a proposal that owners need and operators do not see. `columns` describes the plan's inputs, except each
 // owner's last, a 1 that counts the owners. Rows are matched by the column `key`, if set. For an average, `clip` is a
-// vector's maximum length in units of 10^-places (0 for no limit). Owners add noise if `epsilon_milli` > 0.
+// vector's maximum length in units of 10^-places (0 for no limit). Owners add noise if `epsilon_milli` > 0. A study
+// that does more than add up products has an `outline`, from which its plan is built.
 type ProposalSheet struct {
 	Salt         Digest           `json:"salt"`
 	Columns      []ProposedColumn `json:"columns"`
 	Key          string           `json:"key"`
 	Clip         int64            `json:"clip"`
 	EpsilonMilli int64            `json:"epsilon_milli"`
+	Outline      *StudyOutline    `json:"outline"`
 }
 
 func (ProposalSheet) ValueNoun() string { return "proposal_sheet" }
@@ -3340,11 +3349,14 @@ type Propose struct {
 
 func (Propose) ValueNoun() string { return "propose" }
 
-// An input column. The plan computes with its values times 10^`places`, or with indexes into `categories`.
+// An input column. The plan computes with its values times 10^`places`, or with indexes into `categories`. With the
+// `role` "optional", a missing cell is the lowest number of its range. The "presence" of that column is 1 for each
+// cell that is not missing, and 0 for the others. An "identifier" is a keyed digest of the cell's text.
 type ProposedColumn struct {
 	Name       string   `json:"name"`
 	Places     int64    `json:"places"`
 	Categories []string `json:"categories"`
+	Role       string   `json:"role"`
 }
 
 // A ledger event with a proof that it is in the log. The network decides how many ledger keys must have signed the
@@ -4133,13 +4145,15 @@ func (ServiceVisit) ValueNoun() string { return "service_visit" }
 
 // One party's report of its last attempt, which is the sealed log of its claim. `peer` is the party (1 to 3) that the
 // error `fault` refers to, or 0. `nonces` and `lines` are in party order, and empty if no attempt began.
+// `out_of_range` is the number of the plan's input that has failed its range check.
 type SessionRecord struct {
-	Fault     string       `json:"fault"`
-	Peer      int64        `json:"peer"`
-	Nonces    []Digest     `json:"nonces"`
-	Lines     []LineRecord `json:"lines"`
-	Rounds    int64        `json:"rounds"`
-	SentBytes int64        `json:"sent_bytes"`
+	Fault      string       `json:"fault"`
+	Peer       int64        `json:"peer"`
+	Nonces     []Digest     `json:"nonces"`
+	Lines      []LineRecord `json:"lines"`
+	Rounds     int64        `json:"rounds"`
+	SentBytes  int64        `json:"sent_bytes"`
+	OutOfRange *int64       `json:"out_of_range"`
 }
 
 func (SessionRecord) ValueNoun() string { return "session_record" }
@@ -4548,6 +4562,15 @@ type StreamEvent struct {
 }
 
 func (StreamEvent) ValueNoun() string { return "stream_event" }
+
+// Values are numbered: first the owners' columns, then the constants, then the results of each step. An element of an
+// output is suppressed if it rests on fewer than `min_rows` rows.
+type StudyOutline struct {
+	Constants []PlanConstant `json:"constants"`
+	Steps     []OutlineStep  `json:"steps"`
+	Outputs   []int64        `json:"outputs"`
+	MinRows   int64          `json:"min_rows"`
+}
 
 // Jobs to submit. The node saves all of them or none. `blobs` has small programs and inputs that the node lacks. The
 // response may wait up to `wait_ms` for the draws of these jobs.

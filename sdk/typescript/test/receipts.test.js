@@ -4,6 +4,7 @@ import { OtherVersion, PeerError, decode, readReceipt, receiptFile, verify } fro
 import { checkDraw } from "../dist/client/draws.js";
 import { circuitOf } from "../dist/plans/checker.js";
 import { costOf } from "../dist/plans/cost.js";
+import { requireClosed } from "../dist/plans/owners.js";
 import { general, oneDecimal } from "../dist/receipt/wording.js";
 import { bytes, fileOf, vector } from "./files.js";
 
@@ -43,11 +44,14 @@ test("the payments of a split vote are recomputed", () => {
 });
 
 test("published: plans and their costs", () => {
-  for (const { plan, cost } of vector("plans.json")) {
+  for (const { plan, cost, closed } of vector("plans.json")) {
     const found = () => costOf(circuitOf(decode("plan", bytes(plan))));
     if (cost)
       assert.deepEqual(found(), { rounds: cost.rounds, sentBytes: cost.sent_bytes, fuel: BigInt(cost.fuel) }, plan);
     else assert.throws(found, PeerError, plan);
+    const forOwners = () => requireClosed(circuitOf(decode("plan", bytes(plan))));
+    if (closed) forOwners();
+    else assert.throws(forOwners, PeerError, plan);
   }
 });
 

@@ -5,7 +5,7 @@ from typing import Annotated, Final, Literal, get_args
 import msgspec
 
 from quorate.errors import InvalidField
-from quorate.model.job_parts.mpc_plan import PLAN_BYTES_MAX
+from quorate.model.job_parts.mpc_plan import PLAN_BYTES_MAX, STUDY_ENTRY
 from quorate.model.protocols import Since
 from quorate.model.serialization.codec import Value
 from quorate.model.units import MIB, Count, Digest, Hash, Word
@@ -96,6 +96,11 @@ class Program(Value, frozen=True, tag="program"):
     def needs_one_build(self) -> bool:
         """Whether the program is a function on which members vote, so that all must have the same build."""
         return bool(self.function) and self.profile == REPEATABLE
+
+    @property
+    def needs_study_gates(self) -> bool:
+        """Whether the program is a plan that checks ranges or sorts, which older providers cannot run."""
+        return (self.kind, self.entry) == ("plan", STUDY_ENTRY)
 
     @property
     def may_split(self) -> bool:

@@ -64,26 +64,35 @@ class _Witness(NamedTuple):
     is_sound: bool
 
 
-def records_of(logs: Mapping[int, bytes]) -> dict[int, SessionRecord]:
-    """Parse each party's log as a session record, and omit the invalid ones."""
+def records_of(logs: Mapping[int, bytes], *, has_owners: bool = False) -> dict[int, SessionRecord]:
+    """Parse each party's log as a session record, and omit the invalid ones. With several owners, none has lines."""
+    lengths = (0, 0), (3, 0 if has_owners else 2)
     found = {}
     for place, log in sorted(logs.items()):
         with contextlib.suppress(QuorateError):
             record = decode(log, SessionRecord)
-            if (len(record.nonces), len(record.lines)) in ((0, 0), (3, 2)) and record.peer != place:
+            if (len(record.nonces), len(record.lines)) in lengths and record.peer != place:
                 found[place] = record
     return found
 
 
-def account(logs: Mapping[int, bytes], names: Sequence[str]) -> str:
+def account(logs: Mapping[int, bytes], names: Sequence[str], *, has_owners: bool = False) -> str:
     """Return the parties' own reasons for aborting, in one line. `names` are the operators in party order."""
     reporters: dict[str, list[str]] = {}
-    failed = {place: record for place, record in records_of(logs).items() if record.fault}
+    failed = {place: record for place, record in records_of(logs, has_owners=has_owners).items() if record.fault}
     for place, record in failed.items():
         if record.fault != "left" or all(other.fault == "left" for other in failed.values()):
             text = FAULTS[record.fault].format(peer=("a peer", *names)[record.peer])
+            if record.out_of_range is not None:
+                text = "reported an input outside its declared range"
             reporters.setdefault(text, []).append(names[place - 1])
     return "; ".join(f"{' and '.join(who)} {text}" for text, who in reporters.items())
+
+
+def find_out_of_range(logs: Mapping[int, bytes]) -> int | None:
+    """Return the number of the input that two parties report as out of its range. A single report could be a lie."""
+    reported = [record.out_of_range for record in records_of(logs, has_owners=True).values()]
+    return next((number for number in reported if reported.count(number) > 1), None)
 
 
 def blame(logs: Mapping[int, bytes], results: Mapping[int, bytes], names: Sequence[str], replay: Replayer) -> Blame:

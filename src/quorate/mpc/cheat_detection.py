@@ -40,6 +40,7 @@ def check(peers: Peers, shares: Sequence[PendingShare]) -> list[CheckedShare]:
             claim = _folded(peers, claim)
         if _error(peers, claim).any():
             raise Abort("product")
+        peers.has_unchecked_shuffle = False
     return [CheckedShare(share.residues) for share in shares]
 
 
@@ -103,10 +104,21 @@ def _error(peers: Peers, claim: _Claim) -> Residues:
     """Open e = t x + r for a coin t, then open and return <e, y> - t z - <r, y>, which is zero if the claim holds.
 
     Both are safe to reveal even after cheating. r is uniform in the whole field, so e is noise. The second value
-    depends only on the coins and on the errors that the cheater chose.
+    depends only on the coins and on the errors that the cheater chose. After a shuffle, it is blinded first.
     """
     r = peers.random(*claim.x.shape)
     ry = peers.reshare(field.dot(r, claim.y)).residues
     t = peers.coin().residues(len(r), 1)
     e = peers.open(CheckedShare(field.combine((1, field.times(t, claim.x)), (1, r))))
-    return peers.open(CheckedShare(field.combine((1, field.dot(e, claim.y)), (-1, field.times(t, claim.z)), (-1, ry))))
+    error = field.combine((1, field.dot(e, claim.y)), (-1, field.times(t, claim.z)), (-1, ry))
+    return peers.open(CheckedShare(_blind(peers, error) if peers.has_unchecked_shuffle else error))
+
+
+def _blind(peers: Peers, error: Residues) -> Residues:
+    """Multiply by a secret random number, so that opening the result shows only whether `error` is zero.
+
+    A shuffle moves a cheater's error to a secret row, and the public weight of that row in `error` would identify it.
+    """
+    blinded = peers.reshare(field.times(error, peers.random(*error.shape))).residues
+    peers.confirm_receipt()  # Otherwise a cheater could delay its message, learn the product, and cancel it.
+    return blinded

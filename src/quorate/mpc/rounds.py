@@ -72,6 +72,7 @@ class Peers:
         self.rounds = self.sent_bytes = 0
         self.opened_digest = digest("opened shares")
         self.unchecked: list[tuple[Factors, Residues]] = []
+        self.has_unchecked_shuffle = False
         self._exchange = exchange
         self._noise = {peer: Noise(secrets[peer], "pair") for peer in (self.following, self.previous)}
 
@@ -96,8 +97,12 @@ class Peers:
         return self.sum_of_parts({peer: noise.residues(lanes, count) for peer, noise in self._noise.items()})
 
     def draw_order(self, peer: int, count: int) -> np.ndarray:
-        """Return a random permutation that only this party and `peer` know, without sending a message."""
-        return np.argsort(self._noise[peer].words(count, 64), kind="stable")
+        """Return a uniform permutation that only this party and `peer` know, without sending a message."""
+        while True:
+            keys = self._noise[peer].words(count, 64)
+            order = np.argsort(keys)
+            if np.diff(keys[order]).all():  # equal keys would favour one order
+                return order
 
     def reshare(self, local: Residues) -> PendingShare:
         """Convert shares of degree 2 to degree 1, in one round. A cheater can only add an error to the value.
@@ -135,6 +140,10 @@ class Peers:
         self.opened_digest = digest("opened shares", self.opened_digest, field.to_bytes(value))
         return value
 
+    def confirm_receipt(self) -> None:
+        """Run an empty round, after which both peers have received all earlier messages."""
+        self._exchange_round(b"", b"")
+
     def coin(self) -> Noise:
         """Return common randomness that no party could know while it could still choose an earlier message.
 
@@ -142,7 +151,7 @@ class Peers:
         then choose errors that cancel. The empty round confirms that both peers have received all earlier messages.
         """
         if self.rounds:
-            self._exchange_round(b"", b"")
+            self.confirm_receipt()
         return Noise(field.to_bytes(self.open(CheckedShare(self.random(1, COIN_ELEMENTS)))), "coin")
 
     def open_masked(self, shares: Sequence[CheckedShare], widths: Sequence[int]) -> list[MaskedValue]:

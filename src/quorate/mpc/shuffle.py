@@ -82,4 +82,5 @@ def _shuffle(peers: Peers, rows: Residues, turns: Iterable[_Turn]) -> Residues:
             local = field.combine((factor, tagged[:, order]))
         tagged = peers.reshare(field.joined([local])).residues.reshape(tagged.shape)
         peers.unchecked.append((Factors("matmul", tagged[:, :, :-1], key), tagged[:, :, -1:]))
+    peers.has_unchecked_shuffle = True
     return tagged[:, :, :-1]

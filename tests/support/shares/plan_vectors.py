@@ -1,5 +1,5 @@
 """Writes tests/vectors/plans.json: plans with their costs, or without if they must be refused. A reader of the receipt
-of a job on shares has to compute these."""
+of a job on shares has to compute these. `closed` says whether several owners may use the plan."""
 
 from __future__ import annotations
 
@@ -11,12 +11,14 @@ from random import Random
 
 from msgspec.structs import replace
 from tests.support.repository import ROOT
+from tests.support.shares.share_runs import plan_of, signed
 
 from quorate.errors import BadPlan
 from quorate.model.job_parts.mpc_plan import OPERATIONS, Plan, PlanConstant, PlanInput, PlanOperation, PlanStep
 from quorate.model.serialization.codec import encode
 from quorate.mpc.plans.checker import _OPERATIONS, check
 from quorate.mpc.plans.cost import cost_of
+from quorate.mpc.plans.several_owners import require_closed
 
 PATH = ROOT / "tests" / "vectors" / "plans.json"
 SHAPES = ((3,), (3, 3), (2, 3), (3, 1), (3000, 3))
@@ -28,6 +30,41 @@ def cost(plan: Plan) -> dict[str, int] | None:
     except BadPlan:
         return None
     return {"rounds": found.rounds, "sent_bytes": found.sent_bytes, "fuel": found.fuel}
+
+
+def is_closed(plan: Plan) -> bool:
+    try:
+        require_closed(check(plan))
+    except BadPlan:
+        return False
+    return True
+
+
+def _study_plans() -> Iterator[Plan]:
+    """Random steps seldom reach `permute`, the limits of these three operations, or the rule for several owners."""
+    checks = ("check_range", (0,)), ("check_range", (1,))
+    for bits, rows in ((1, 1), (2, 5), (4, 700), (5, 8192), (7, 16384), (8, 16385), (40, 50_000), (64, 3)):
+        inputs = [signed(bits, rows), signed(3, rows, 2)]
+        yield plan_of(inputs, *checks, ("rank", (2,)), ("permute", (4, 3), 0), ("permute", (4, 5), 1))
+        yield plan_of(inputs, ("rank", (0,)), ("absolute", (1,)), checks[1], ("permute", (2, 3), 1), ("shift", (3,), 1))
+    for low, high in ((0, 0), (5, 20), (5, 21), (2**59, 2**59 + 1)):
+        yield from (plan_of([PlanInput((4,), low, high)], (operation, (0,))) for operation in ("check_range", "rank"))
+    yield from (plan_of([signed(2, rows), signed(2, 1 << 23)], *checks) for rows in (1 << 23, (1 << 23) + 1))
+    yield from (plan_of([signed(bits, 4)], ("multiply", (0, 0)), ("rank", (1,))) for bits in (34, 35))
+    # The values are two vectors, a matrix, a scalar, a constant, the checked first vector, and its ranks.
+    inputs = [signed(4, 4), signed(4, 4), signed(4, 3, 4), signed(4)]
+    for steps in (
+        *([("check_range", (at,))] for at in (3, 4, 5)),
+        *([("rank", (at,))] for at in (1, 2, 3, 4, 6)),
+        *([("permute", (6, at), 0)] for at in (1, 2, 3, 4, 6)),
+        *([("permute", (6, 5), attribute)] for attribute in (-1, 1, 2)),
+        *([("permute", (6, at), 0), ("less", (7, 5))] for at in (1, 4, 5)),
+        *([("less", (5, at))] for at in (0, 1, 6)),
+        [("permute", (5, 1), 0)],
+        [("reshape", (6,), 4), ("permute", (7, 1), 0)],
+        [("multiply", (5, 1)), ("shift", (7,), 2)],
+    ):
+        yield plan_of(inputs, checks[0], ("rank", (5,)), *steps, constants=[[3, 1, 2, 0]])
 
 
 def _begun(dice: Random) -> Plan:
@@ -59,7 +96,10 @@ def plans(seed: int, turns: int) -> Iterator[Plan]:
 
 
 def text(seed: int = 1, turns: int = 8) -> str:
-    rows = (json.dumps({"cost": cost(plan), "plan": encode(plan).hex()}) for plan in plans(seed, turns))
+    rows = (
+        json.dumps({"cost": cost(plan), "closed": is_closed(plan), "plan": encode(plan).hex()})
+        for plan in (*plans(seed, turns), *_study_plans())
+    )
     return "[\n" + ",\n".join(rows) + "\n]\n"
 
 

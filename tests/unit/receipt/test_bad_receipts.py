@@ -36,4 +36,7 @@ def test_the_published_plans_have_their_costs_and_every_operation() -> None:
     rows = json.loads(plan_vectors.PATH.read_text())
     costs = {decode(bytes.fromhex(row["plan"]), Plan): row["cost"] for row in rows}
     assert costs == {plan: plan_vectors.cost(plan) for plan in costs}, "write them anew: make vectors"
+    assert [row["closed"] for row in rows] == [
+        plan_vectors.is_closed(decode(bytes.fromhex(row["plan"]), Plan)) for row in rows
+    ]
     assert {step.operation for plan, cost in costs.items() if cost for step in plan.steps} == set(OPERATIONS)

@@ -17,6 +17,7 @@ const (
 	allOperandsMax, axesMax, elementsMax = 1 << 15, 8, 1 << 24
 	onePrimeBits, twoPrimesBits          = 60, 121
 	maskRoomBits, shiftErrorMax          = 52, 3
+	rangeSpareBits                       = 4
 	anyCount                             = -1
 )
 
@@ -26,6 +27,7 @@ var arity = map[string][2]int{
 	"sum": {1, 1}, "cumsum": {1, 1}, "shift": {1, 1}, "less": {2, 0}, "equal": {2, 0}, "select": {3, 0},
 	"maximum": {2, 0}, "minimum": {2, 0}, "absolute": {1, 0}, "reshape": {1, anyCount}, "transpose": {1, anyCount},
 	"broadcast": {1, anyCount}, "slice": {1, 4}, "take": {2, 1}, "concatenate": {anyCount, 1}, "windows": {1, 2},
+	"check_range": {1, 0}, "rank": {1, 0}, "permute": {2, 1},
 }
 
 var zero, one = big.NewInt(0), big.NewInt(1)
@@ -38,6 +40,8 @@ type gate struct {
 	secret    bool
 	// maskedBits is 0 unless the gate opens a masked value.
 	maskedBits int64
+	// isInverse is the attribute of a permute.
+	isInverse bool
 }
 
 type circuit struct{ gates, outputs []*gate }
@@ -65,6 +69,10 @@ func (g *gate) bits() int64 { return int64(most(g.high, new(big.Int).Not(g.low),
 func (g *gate) narrowed(low, high *big.Int) *gate {
 	g.low, g.high = low, high
 	return g
+}
+
+func ofKinds(gates []*gate, kinds ...string) []*gate {
+	return slices.DeleteFunc(slices.Clone(gates), func(g *gate) bool { return !slices.Contains(kinds, g.kind) })
 }
 
 func among(known []*gate, numbers []int64) []*gate {
@@ -97,6 +105,7 @@ func check(plan values.Plan) *circuit {
 		}
 		known = append(known, made.step(step.Operation, among(known, step.Operands), step.Attributes))
 	}
+	require(totalSize(ofKinds(made.gates, "check_range")) <= elementsMax, "it checks the ranges of too many numbers")
 	made.outputs = among(known, plan.Outputs)
 	for _, output := range made.outputs {
 		require(output.secret, "an output depends on no secret input")
@@ -119,7 +128,26 @@ func (c *circuit) do(operation string, of ...*gate) *gate { return c.step(operat
 
 func (c *circuit) masked(kind string, x *gate, bitsMin int64, low, high *big.Int) *gate {
 	require(x.secret && x.bits() <= twoPrimesBits-maskRoomBits, "what is compared or rounded is public or too wide")
-	return c.add(&gate{kind, []*gate{x}, x.shape, low, high, true, max(x.bits(), bitsMin)})
+	return c.add(&gate{kind, []*gate{x}, x.shape, low, high, true, max(x.bits(), bitsMin), false})
+}
+
+func (c *circuit) checkRange(x *gate) *gate {
+	require(x.kind == "input", "the operand of a check_range is not an input")
+	width := int64(max(new(big.Int).Sub(x.high, x.low).BitLen(), 1)) + rangeSpareBits
+	return c.add(&gate{"check_range", []*gate{x}, x.shape, x.low, x.high, true, width, false})
+}
+
+func (c *circuit) rank(x *gate) *gate {
+	require(len(x.shape) == 1, "the keys of a rank do not have one axis")
+	keys := c.do("subtract", x, c.add(&gate{kind: "number", low: x.low, high: x.low}))
+	return c.masked("rank", keys, 2, zero, big.NewInt(x.size()-1))
+}
+
+func (c *circuit) permute(positions, x *gate, isInverse int64) *gate {
+	require(positions.kind == "rank", "the positions of a permute are not the result of rank")
+	require(x.length(0) == positions.size(), "the shapes of a permute do not fit")
+	require(isInverse == 0 || isInverse == 1, "the attribute of a permute is not 0 or 1")
+	return c.add(&gate{"permute", []*gate{positions, x}, x.shape, x.low, x.high, true, 0, isInverse == 1})
 }
 
 func (c *circuit) step(operation string, of []*gate, attributes []int64) *gate {
@@ -132,6 +160,12 @@ func (c *circuit) step(operation string, of []*gate, attributes []int64) *gate {
 		require(0 < dropped && dropped < twoPrimesBits-maskRoomBits, "a shift drops too few or too many bits")
 		low, high := new(big.Int).Rsh(x.low, uint(dropped)), new(big.Int).Rsh(x.high, uint(dropped))
 		return c.masked(operation, x, dropped+1, low, high.Add(high, big.NewInt(shiftErrorMax)))
+	case "check_range":
+		return c.checkRange(x)
+	case "rank":
+		return c.rank(x)
+	case "permute":
+		return c.permute(x, y, attributes[0])
 	case "negate":
 		return c.do("subtract", c.source("number", nil, 0, 0), x)
 	case "less":

@@ -18,6 +18,7 @@ type Cost struct {
 type tally struct {
 	Cost
 	lanes, uncheckedTerms int64
+	hasUncheckedShuffle   bool
 }
 
 func fixed(name string) int64 { return values.Words().PlanCost[name] }
@@ -82,13 +83,20 @@ func (t *tally) check(lanes int64) {
 	}
 	t.coin()
 	t.send(3, lanes*(2*terms+3))
-	t.uncheckedTerms = 0
+	if t.hasUncheckedShuffle {
+		t.send(2, lanes)
+	}
+	t.uncheckedTerms, t.hasUncheckedShuffle = 0, false
+}
+
+func (t *tally) openMasked(elements int64) {
+	t.check(t.lanes)
+	t.Fuel += fixed("fuel_of_masked") * elements
+	t.send(1, 2*t.lanes*elements)
 }
 
 func (t *tally) masked(gates []*gate) {
-	t.check(t.lanes)
-	t.Fuel += fixed("fuel_of_masked") * totalSize(gates)
-	t.send(1, 2*t.lanes*totalSize(gates))
+	t.openMasked(totalSize(gates))
 	var rounds, products, signs int64
 	for _, each := range gates {
 		if width := max(each.maskedBits, fixed("compared_bits_min")); each.kind == "negative" {
@@ -114,7 +122,7 @@ func (c *circuit) turns() map[int64][]*gate {
 		for _, x := range each.operands {
 			levels[each] = max(levels[each], levels[x])
 		}
-		if each.maskedBits > 0 {
+		if each.maskedBits > 0 || each.kind == "permute" {
 			levels[each] = (levels[each]/opening + 1) * opening
 		} else if each.secretTerms() > 0 {
 			levels[each]++
@@ -144,7 +152,7 @@ func CostOf(plan values.Plan) Cost {
 	turns := made.turns()
 	for _, level := range slices.Sorted(maps.Keys(turns)) {
 		if level%opening == 0 {
-			t.masked(turns[level])
+			t.open(turns[level])
 		} else {
 			t.products(turns[level])
 		}

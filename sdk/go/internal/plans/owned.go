@@ -6,13 +6,24 @@ import (
 	"quorate/values"
 )
 
-// OwnedBytes is how many bytes of shares each owner gives to one operator. The plan must open nothing before its end,
-// and make the operators talk.
+// requireClosed refuses a plan of several owners that opens a value of an unchecked input, or that checks no shares.
+func (c *circuit) requireClosed() {
+	isUnchecked := map[*gate]bool{}
+	for _, each := range c.gates {
+		inherits := each.kind != "check_range" && slices.ContainsFunc(each.operands, func(x *gate) bool { return isUnchecked[x] })
+		require(!inherits || each.maskedBits == 0, "it compares or rounds, which an owner out of its range could unmask")
+		isUnchecked[each] = inherits || each.kind == "input"
+	}
+	require(len(c.turns()) > 0, "its operators would not check the shares of the owners")
+}
+
+// RequireClosed checks the plan, and that several owners may use it.
+func RequireClosed(plan values.Plan) { check(plan).requireClosed() }
+
+// OwnedBytes is how many bytes of shares each owner gives to one operator. It also applies RequireClosed.
 func OwnedBytes(plan values.Plan, owners []values.DataOwner) (sizes []int64) {
 	made, next := check(plan), int64(0)
-	masked := slices.ContainsFunc(made.gates, func(g *gate) bool { return g.maskedBits > 0 })
-	require(!masked, "it compares or rounds, which an owner out of its range could unmask")
-	require(len(made.turns()) > 0, "its operators would not check the shares of the owners")
+	made.requireClosed()
 	const others = "its inputs are not those of the owners"
 	elementBytes := fixed("element_bytes") * made.lanes()
 	for _, owner := range owners {

@@ -3311,6 +3311,15 @@ export interface Outcome {
 }
 
 /**
+ * An operation of a plan, or a routine, which stands for many such operations and may have several results.
+ */
+export interface OutlineStep {
+  readonly operation: string;
+  readonly operands: ReadonlyArray<bigint>;
+  readonly attributes: ReadonlyArray<bigint>;
+}
+
+/**
  * A member's status, which it sends again after a new release. `revision` is that of its `ServiceRecord`. If release
  * `version` is a static site, `site` is the digest of its directory. `halted` is the reason why the service refuses
  * visitors, if it does. `upload_bytes` and `run_ms` are the release's limits.
@@ -3523,7 +3532,7 @@ export interface PlanInput {
  * One operation. `operands` are numbers of earlier values. `attributes` are public: an axis, a shape, a count.
  */
 export interface PlanStep {
-  readonly operation: "absolute" | "add" | "broadcast" | "concatenate" | "cumsum" | "dot" | "equal" | "less" | "matmul" | "maximum" | "minimum" | "multiply" | "negate" | "reshape" | "select" | "shift" | "slice" | "subtract" | "sum" | "take" | "transpose" | "windows";
+  readonly operation: "absolute" | "add" | "broadcast" | "check_range" | "concatenate" | "cumsum" | "dot" | "equal" | "less" | "matmul" | "maximum" | "minimum" | "multiply" | "negate" | "permute" | "rank" | "reshape" | "select" | "shift" | "slice" | "subtract" | "sum" | "take" | "transpose" | "windows";
   readonly operands: ReadonlyArray<bigint>;
   readonly attributes: ReadonlyArray<bigint>;
 }
@@ -3700,7 +3709,8 @@ export interface ProposalFile {
 /**
  * The part of a proposal that owners need and operators do not see. `columns` describes the plan's inputs, except each
  * owner's last, a 1 that counts the owners. Rows are matched by the column `key`, if set. For an average, `clip` is a
- * vector's maximum length in units of 10^-places (0 for no limit). Owners add noise if `epsilon_milli` > 0.
+ * vector's maximum length in units of 10^-places (0 for no limit). Owners add noise if `epsilon_milli` > 0. A study
+ * that does more than add up products has an `outline`, from which its plan is built.
  */
 export interface ProposalSheet {
   readonly type: "proposal_sheet";
@@ -3709,6 +3719,7 @@ export interface ProposalSheet {
   readonly key: string;
   readonly clip: bigint;
   readonly epsilon_milli: number;
+  readonly outline?: StudyOutline | null;
 }
 
 /**
@@ -3724,12 +3735,15 @@ export interface Propose {
 }
 
 /**
- * An input column. The plan computes with its values times 10^`places`, or with indexes into `categories`.
+ * An input column. The plan computes with its values times 10^`places`, or with indexes into `categories`. With the
+ * `role` "optional", a missing cell is the lowest number of its range. The "presence" of that column is 1 for each
+ * cell that is not missing, and 0 for the others. An "identifier" is a keyed digest of the cell's text.
  */
 export interface ProposedColumn {
   readonly name: string;
   readonly places: number;
   readonly categories: ReadonlyArray<string>;
+  readonly role?: "" | "identifier" | "optional" | "presence";
 }
 
 /**
@@ -4603,6 +4617,7 @@ export interface ServiceVisit {
 /**
  * One party's report of its last attempt, which is the sealed log of its claim. `peer` is the party (1 to 3) that the
  * error `fault` refers to, or 0. `nonces` and `lines` are in party order, and empty if no attempt began.
+ * `out_of_range` is the number of the plan's input that has failed its range check.
  */
 export interface SessionRecord {
   readonly type: "session_record";
@@ -4612,6 +4627,7 @@ export interface SessionRecord {
   readonly lines: ReadonlyArray<LineRecord>;
   readonly rounds: bigint;
   readonly sent_bytes: bigint;
+  readonly out_of_range?: bigint | null;
 }
 
 /**
@@ -5060,6 +5076,17 @@ export interface StreamEvent {
   readonly number: bigint;
   readonly stream: string;
   readonly data: Uint8Array;
+}
+
+/**
+ * Values are numbered: first the owners' columns, then the constants, then the results of each step. An element of an
+ * output is suppressed if it rests on fewer than `min_rows` rows.
+ */
+export interface StudyOutline {
+  readonly constants: ReadonlyArray<PlanConstant>;
+  readonly steps: ReadonlyArray<OutlineStep>;
+  readonly outputs: ReadonlyArray<bigint>;
+  readonly min_rows: number;
 }
 
 /**

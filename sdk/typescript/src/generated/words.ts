@@ -418,6 +418,8 @@ export const WORDS = {
   "fold": 8,
   "unfolded_max": 2048,
   "block": 1000,
-  "compared_bits_min": 3
+  "compared_bits_min": 3,
+  "digit_bits": 3,
+  "range_batch_elements": 16384
  }
 };

@@ -12,15 +12,17 @@ export interface Circuit {
 
 const ONE_PRIME = { valueBits: 60, maskedBits: 8 };
 const TWO_PRIMES = { valueBits: 121, maskedBits: 69 };
+const RANGE_SPARE_BITS = 4;
+const ELEMENTS_MAX = 1 << 24;
 // prettier-ignore
 const ARITY: Record<PlanStep["operation"], [operands: number | null, attributes: number | null]> = {
   add: [2, 0], subtract: [2, 0], negate: [1, 0], multiply: [2, 0], matmul: [2, 0], dot: [2, 0], sum: [1, 1],
   cumsum: [1, 1], shift: [1, 1], less: [2, 0], equal: [2, 0], select: [3, 0], maximum: [2, 0], minimum: [2, 0],
   absolute: [1, 0], reshape: [1, null], transpose: [1, null], broadcast: [1, null], slice: [1, 4], take: [2, 1],
-  concatenate: [null, 1], windows: [1, 2],
+  concatenate: [null, 1], windows: [1, 2], check_range: [1, 0], rank: [1, 0], permute: [2, 1],
 };
 
-export const isMasked = ({ kind }: Gate): boolean => kind === "shift" || kind === "negative";
+export const isMasked = ({ kind }: Gate): boolean => ["shift", "negative", "check_range", "rank"].includes(kind);
 const bitsOf = ({ low, high }: Extent) => bitLength(max(high, -low - 1n, 0n)) + 1;
 /** The meaning of an operation gives a closer range than the arithmetic of its gates. */
 const narrowed = (gate: Gate, low: bigint, high: bigint): Gate => Object.assign(gate, { low, high });
@@ -41,6 +43,8 @@ export function circuitOf(plan: Plan): Circuit {
   };
   for (const step of plan.steps)
     values.push(made.step(step.operation, named(step.operands), step.attributes.map(Number)));
+  const checked = made.gates.reduce((all, gate) => all + (gate.kind === "check_range" ? sizeOf(gate) : 0), 0);
+  need(checked <= ELEMENTS_MAX, "the plan checks the ranges of too many numbers");
   const outputs = named(plan.outputs);
   for (const { secret } of outputs) need(secret, "an output of the plan depends on no secret input");
   const isSmall = (gate: Gate) =>
@@ -84,6 +88,12 @@ class GateList {
       case "shift":
         need(dropped > 0 && dropped < TWO_PRIMES.maskedBits, `the plan drops ${dropped} bits`);
         return this.gate("shift", [x], [Math.max(maskedBits(x), dropped + 1), dropped]);
+      case "check_range":
+        return this.gate(operation, [x], [Math.max(bitLength(x.high - x.low), 1) + RANGE_SPARE_BITS]);
+      case "rank": {
+        const keys = this.gate("subtract", [x, this.source("number", { shape: [], low: x.low, high: x.low })]);
+        return this.gate(operation, [keys], [maskedBits(keys)]);
+      }
       case "less":
         return this.less(x, y);
       case "equal":
@@ -102,7 +112,7 @@ class GateList {
   }
 
   private append(gate: Gate): Gate {
-    const fits = gate.shape.length <= 8 && gate.shape.every((length) => length > 0) && sizeOf(gate) <= 1 << 24;
+    const fits = gate.shape.length <= 8 && gate.shape.every((length) => length > 0) && sizeOf(gate) <= ELEMENTS_MAX;
     need(fits, "a value of the plan is empty or too large");
     need(bitsOf(gate) <= TWO_PRIMES.valueBits, "a value of the plan could overflow");
     this.gates.push(gate);

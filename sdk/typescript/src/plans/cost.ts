@@ -16,13 +16,39 @@ const OPENING = 2 ** 20;
 const total = (gates: readonly Gate[], count: (gate: Gate) => number = sizeOf) =>
   gates.reduce((all, gate) => all + count(gate), 0);
 
+const opens = (gate: Gate) => isMasked(gate) || gate.kind === "permute";
+
+/** The part of a `check_range` gate that is in one batch. */
+interface Piece {
+  readonly size: number;
+  readonly width: number;
+}
+
+function batchRangeChecks(gates: readonly Gate[]): Piece[][] {
+  const batches: Piece[][] = [];
+  let room = 0;
+  for (const gate of gates) {
+    for (let left = sizeOf(gate); left > 0;) {
+      if (!room) {
+        batches.push([]);
+        room = RATES.range_batch_elements;
+      }
+      const size = Math.min(room, left);
+      batches.at(-1)!.push({ size, width: gate.attributes[0] });
+      left -= size;
+      room -= size;
+    }
+  }
+  return batches;
+}
+
 /** The gates that need messages, in groups that share their rounds. Every gate runs as early as it can. */
 function turnsOf(gates: readonly Gate[]): Gate[][] {
   const [levels, turns] = [new Map<Gate, number>(), new Map<number, Gate[]>()];
   for (const gate of gates) {
     const before = Math.max(0, ...gate.operands.map((x) => levels.get(x)!));
     const multiplies = ["multiply", "matmul", "dot"].includes(gate.kind) && gate.operands.every((x) => x.secret);
-    const level = isMasked(gate) ? before - (before % OPENING) + OPENING : before + Number(multiplies);
+    const level = opens(gate) ? before - (before % OPENING) + OPENING : before + Number(multiplies);
     levels.set(gate, level);
     if (level > before) turns.set(level, [...(turns.get(level) ?? []), gate]);
   }
@@ -32,7 +58,7 @@ function turnsOf(gates: readonly Gate[]): Gate[][] {
 export function costOf({ gates, outputs, primes: lanes }: Circuit): PlanCost {
   const [tally, turns] = [new Tally(lanes), turnsOf(gates)];
   for (const gate of gates) tally.gate(gate);
-  for (const turn of turns) tally[isMasked(turn[0]) ? "masked" : "products"](turn);
+  for (const turn of turns) tally[opens(turn[0]) ? "open" : "products"](turn);
   const keys = turns.length ? Math.min(total(outputs), RATES.block) : 1;
   const tags = Math.ceil(total(outputs) / keys);
   if (turns.length) {
@@ -50,6 +76,7 @@ class Tally {
   rounds = 0;
   words = 0;
   unchecked = 0;
+  hasUncheckedShuffle = false;
   fuel = 0n;
 
   constructor(private readonly lanes: number) {}
@@ -90,13 +117,83 @@ class Tally {
     }
     this.coin();
     this.send(3, lanes * (2 * terms + 3));
+    if (this.hasUncheckedShuffle) this.send(2, lanes);
     this.unchecked = 0;
+    this.hasUncheckedShuffle = false;
   }
 
-  masked(gates: Gate[]): void {
+  /** Counts a group of gates that open something, in the order in which a party evaluates them. */
+  open(gates: Gate[]): void {
+    const ofKinds = (...kinds: Gate["kind"][]) => gates.filter(({ kind }) => kinds.includes(kind));
+    for (const batch of batchRangeChecks(ofKinds("check_range"))) this.checkRanges(batch);
+    const masked = ofKinds("shift", "negative");
+    if (masked.length) this.masked(masked);
+    for (const gate of ofKinds("rank", "permute")) {
+      const rows = gate.shape[0];
+      if (gate.kind === "rank") this.rank(rows, gate.attributes[0]);
+      else this.permute(rows, sizeOf(gate) / rows, gate.attributes[0] === 1);
+    }
+  }
+
+  private multiply(rounds: number, words: number, terms = words): void {
+    this.send(rounds, words);
+    this.unchecked += terms;
+  }
+
+  private openMasked(elements: number): void {
     this.check(this.lanes);
-    this.burn(RATES.fuel_of_masked, total(gates));
-    this.send(1, 2 * this.lanes * total(gates));
+    this.burn(RATES.fuel_of_masked, elements);
+    this.send(1, 2 * this.lanes * elements);
+  }
+
+  private checkRanges(batch: Piece[]): void {
+    const elements = batch.reduce((all, { size }) => all + size, 0);
+    const products = batch.reduce((all, { size, width }) => all + 2 * size * (5 * width - 6), 0);
+    this.openMasked(elements);
+    this.multiply(1, elements);
+    this.coin();
+    this.multiply(1, batch.length, elements);
+    this.multiply(4 + bitLength(BigInt(Math.max(...batch.map(({ width }) => width)) - 3)), products);
+    this.check(1);
+    this.send(1, 2 * 3 * batch.length);
+  }
+
+  private shuffle(lanes: number, rows: number, columns: number): void {
+    const words = lanes * rows * (columns + 1);
+    this.multiply(1, lanes * rows, 4 * columns);
+    this.send(3, 3 * words);
+    this.burn(RATES.fuel_of_sent_or_checked, 4 * words);
+    this.hasUncheckedShuffle = true;
+  }
+
+  private openPositions(lanes: number, rows: number, columns: number): void {
+    this.shuffle(lanes, rows, 1 + columns);
+    this.check(lanes);
+    this.send(1, 2 * lanes * rows);
+  }
+
+  private permute(rows: number, columns: number, isInverse: boolean): void {
+    this.openPositions(this.lanes, rows, isInverse ? 0 : columns);
+    if (isInverse) this.shuffle(this.lanes, rows, columns);
+  }
+
+  private rank(rows: number, width: number): void {
+    this.openMasked(rows);
+    for (let done = 0; done < width - 1; done += RATES.digit_bits) {
+      const bits = Math.min(RATES.digit_bits, width - 1 - done);
+      this.multiply(4 * bits, 4 * bits * rows);
+      if (done) this.openPositions(1, rows, bits);
+      for (let at = 1; at < bits; at++) this.multiply(1, rows * 2 ** at);
+      this.multiply(1, rows, rows * 2 ** bits);
+      if (done) this.shuffle(1, rows, 1);
+    }
+    if (this.lanes === 1) return;
+    this.openPositions(1, rows, 0);
+    this.shuffle(this.lanes, rows, 1);
+  }
+
+  private masked(gates: Gate[]): void {
+    this.openMasked(total(gates));
     const signs = gates.filter(({ kind }) => kind === "negative");
     if (!signs.length) return;
     const bits = (gate: Gate) => Math.max(gate.attributes[0], RATES.compared_bits_min);

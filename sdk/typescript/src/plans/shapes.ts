@@ -50,7 +50,7 @@ type Plain = "add" | "subtract" | "multiply" | "matmul" | "dot" | "sum" | "cumsu
 type Move = "reshape" | "transpose" | "broadcast" | "slice" | "take" | "concatenate" | "windows";
 
 export const EXTENTS: Record<
-  Plain | Move | "shift" | "negative",
+  Plain | Move | "shift" | "negative" | "check_range" | "rank" | "permute",
   (of: readonly Gate[], attributes: Numbers) => Extent
 > = {
   add: ([x, y]) => ({ shape: commonShape(x.shape, y.shape), low: x.low + y.low, high: x.high + y.high }),
@@ -75,6 +75,20 @@ export const EXTENTS: Record<
     high: (x.high >> BigInt(bits)) + SHIFT_ERROR_MAX,
   }),
   negative: ([x]) => ({ shape: x.shape, low: 0n, high: 1n }),
+  check_range([x]) {
+    need(x.kind === "input", "the plan checks the range of a value that is not an input");
+    return moved(x, x.shape);
+  },
+  rank([keys]) {
+    fit(keys.shape.length === 1);
+    return { shape: keys.shape, low: 0n, high: BigInt(sizeOf(keys) - 1) };
+  },
+  permute([positions, x], [isInverse]) {
+    need(positions.kind === "rank", "the plan permutes by positions that are not the result of rank");
+    need(isInverse === 0 || isInverse === 1, "the attribute of permute is not 0 or 1");
+    fit(x.shape[0] === positions.shape[0]);
+    return moved(x, x.shape);
+  },
   reshape([x], shape) {
     fit(sizeOf({ shape }) === sizeOf(x));
     return moved(x, shape);

@@ -9,8 +9,8 @@ import { WORDS } from "../generated/words.js";
 import { type Bytes, same, short } from "../model/bytes.js";
 import { decode } from "../model/codec.js";
 import { carried } from "../model/sentences.js";
-import { type Circuit, isMasked } from "../plans/checker.js";
-import { costOf } from "../plans/cost.js";
+import type { Circuit } from "../plans/checker.js";
+import { requireClosed } from "../plans/owners.js";
 import { sizeOf } from "../plans/shapes.js";
 import { need } from "../rules/need.js";
 import type { Exam } from "./exam.js";
@@ -36,10 +36,9 @@ export function checkGathering(exam: Exam, { proposal, consents }: Gathering): v
   }
 }
 
-/** The size of each owner's sealed parts. The plan must open nothing before its end, and make the operators talk. */
+/** The size of each owner's sealed parts. */
 function partBytes({ owners }: OwnersProposal, circuit: Circuit): number[] {
-  need(!circuit.gates.some(isMasked), "the plan compares or rounds, which an owner out of its range could unmask");
-  need(costOf(circuit).rounds, "the operators would not check the shares of the owners");
+  requireClosed(circuit);
   const left = circuit.gates.filter(({ kind }) => kind === "input");
   need(left.length === owners.reduce((all, { inputs }) => all + inputs, 0), "the inputs are not those of the owners");
   return owners.map(({ name, inputs }) => {

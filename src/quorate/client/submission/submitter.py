@@ -61,6 +61,7 @@ from quorate.market.slot_waits import extend_transfer_ms, require_wait_protocol
 from quorate.model.demands import WAIT_PROTOCOL
 from quorate.model.enclave import EvidenceOrder
 from quorate.model.job import Job
+from quorate.model.job_parts.mpc_plan import STUDY_PROTOCOL
 from quorate.model.protocols import rules_among
 from quorate.model.responses.views import Ids, JobView, Quote
 from quorate.model.runs.vote_patterns import NAMED_VOTE_PROTOCOL
@@ -414,14 +415,17 @@ class Submitter:
 
     async def _require_protocol(self, drafts: Sequence[Draft]) -> None:
         """Learn the network's protocol if it matters for the drafts. Raise OtherVersion if it lacks a WebAssembly
-        feature that a module needs, a wait that the user has set, the vote on named files, or segments."""
+        feature that a module needs, a wait that the user has set, the vote on named files, segments, or an
+        operation of a plan."""
         needed = protocol_of(tuple(draft.program for draft in drafts))
         has_named_wait = any(draft.timeouts.wait_ms for draft in drafts)
         waits = has_named_wait or any(draft.waits_by_default for draft in drafts)
         vote_protocol = NAMED_VOTE_PROTOCOL if any(draft.votes_on_files for draft in drafts) else 0
         chain_protocol = SEGMENT_PROTOCOL if any(draft.segment for draft in drafts) else 0
         disk_protocol = SCRATCH_PROTOCOL if any(draft.scratch_bytes for draft in drafts) else 0
-        if self._protocol < max(needed, vote_protocol, chain_protocol, disk_protocol, WAIT_PROTOCOL if waits else 0):
+        plan_protocol = STUDY_PROTOCOL if any(draft.program.needs_study_gates for draft in drafts) else 0
+        wait_protocol = WAIT_PROTOCOL if waits else 0
+        if self._protocol < max(needed, vote_protocol, chain_protocol, disk_protocol, plan_protocol, wait_protocol):
             self._protocol = (await self._api.ask(overview.node_state, None)).protocol
         protocol = self._protocol
         for least, feature, field in (
@@ -435,6 +439,13 @@ class Submitter:
                     fix="omit this option, or have all nodes install Quorate 0.7.0 and the founder run quorate "
                     "network upgrade",
                 )
+        if protocol < plan_protocol:
+            raise OtherVersion(
+                f"this computation checks ranges or sorts on secret shares, which needs protocol {plan_protocol}, but "
+                f"the network has {protocol}",
+                field="program",
+                fix="have all nodes install Quorate 0.7.0 and the founder run quorate network upgrade",
+            )
         if has_named_wait:
             require_wait_protocol(protocol)
         if protocol < needed:

@@ -18,7 +18,7 @@ from quorate.execute.parent_channel import ToParent
 from quorate.execute.parties.task import PartyEnded, PartyRound, PartySetup, RunParty
 from quorate.model.job_parts.mpc_plan import Plan
 from quorate.model.serialization.codec import decode
-from quorate.mpc.failures import Abort
+from quorate.mpc.failures import Abort, OutOfRange
 
 
 def attempt(order: RunParty, talk: Callable[[PartyRound], PartyRound]) -> PartyEnded:
@@ -37,6 +37,8 @@ def attempt(order: RunParty, talk: Callable[[PartyRound], PartyRound]) -> PartyE
 
     try:
         finished = party.run(decode(order.plan, Plan), order.place, order.part, order.secrets, exchange, kept.append)
+    except OutOfRange as error:
+        return PartyEnded(aborted=error.reason, out_of_range=error.input_number)
     except Abort as error:
         return PartyEnded(aborted=error.reason)
     except PeerError:

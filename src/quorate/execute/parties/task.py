@@ -59,6 +59,7 @@ class PartyEnded(Frame, frozen=True):
     memory_peak_bytes: int = 0
     layers: tuple[str, ...] = ()
     aborted: AbortReason | None = None
+    out_of_range: int | None = None  # the number of the input that has failed its range check
 
 
 CallParty: TypeAlias = Callable[[RunParty | PartyRound], Awaitable[PartyRound | PartyEnded]]

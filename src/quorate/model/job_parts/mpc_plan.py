@@ -20,6 +20,8 @@ VALUE_ELEMENTS_MAX = 1 << 24
 PLAN_BYTES_MAX = 12 * MIB
 STUDY_PROTOCOL = 14
 """The first protocol with the operations `check_range`, `rank` and `permute`."""
+STUDY_ENTRY = "study"
+"""The `Program.entry` of a plan with these operations. Providers are matched to a job without reading its plan."""
 
 PlanOperation: TypeAlias = Literal[
     "add", "subtract", "negate", "multiply", "matmul", "dot", "sum", "cumsum", "shift",
@@ -66,3 +68,10 @@ class Plan(Value, frozen=True, tag="plan"):
     constants: Annotated[tuple[PlanConstant, ...], msgspec.Meta(max_length=STEPS_MAX)]
     steps: Annotated[tuple[PlanStep, ...], msgspec.Meta(max_length=STEPS_MAX)]
     outputs: Annotated[tuple[Count, ...], msgspec.Meta(max_length=OUTPUTS_MAX)]
+
+    @property
+    def entry(self) -> str:
+        """The `Program.entry` of a job with this plan."""
+        return (
+            STUDY_ENTRY if any(step.operation in ("check_range", "rank", "permute") for step in self.steps) else "run"
+        )

@@ -4,6 +4,8 @@ from typing import Annotated, Literal
 
 import msgspec
 
+from quorate.model.job_parts.mpc_plan import STUDY_PROTOCOL
+from quorate.model.protocols import Since
 from quorate.model.serialization.codec import Part, Value
 from quorate.model.units import KIB, Bytes32, Count, Hash
 
@@ -54,7 +56,8 @@ class LineRecord(Part, frozen=True):
 
 class SessionRecord(Value, frozen=True, tag="session_record"):
     """One party's report of its last attempt, which is the sealed log of its claim. `peer` is the party (1 to 3) that
-    the error `fault` refers to, or 0. `nonces` and `lines` are in party order, and empty if no attempt began."""
+    the error `fault` refers to, or 0. `nonces` and `lines` are in party order, and empty if no attempt began.
+    `out_of_range` is the number of the plan's input that has failed its range check."""
 
     size_max = 60 * KIB
 
@@ -64,3 +67,4 @@ class SessionRecord(Value, frozen=True, tag="session_record"):
     lines: Annotated[tuple[LineRecord, ...], msgspec.Meta(max_length=2)]
     rounds: Count
     sent_bytes: Count
+    out_of_range: Annotated[Count | None, Since(STUDY_PROTOCOL)] = None

@@ -56,6 +56,7 @@ class _Tally:
         self.live_words = 0
         self.unchecked_terms = 0
         self.unchecked_words = 0
+        self.has_unchecked_shuffle = False
 
     def hold(self, words: int) -> None:
         self.peak_words = max(self.peak_words, self.live_words + self.unchecked_words + words)
@@ -97,7 +98,10 @@ class _Tally:
             self.coin()
         self.coin()
         self.send(3, lanes * (1 + 2 * terms + 2))
+        if self.has_unchecked_shuffle:
+            self.send(2, lanes)
         self.unchecked_terms = self.unchecked_words = 0
+        self.has_unchecked_shuffle = False
 
     def open(self, gates: list[Gate]) -> None:
         checked = [gate for gate in gates if gate.kind == "check_range"]
@@ -143,6 +147,7 @@ class _Tally:
         self.send(3, 3 * words)
         self.fuel += FUEL_OF_SENT_OR_CHECKED * 4 * words
         self.unchecked_words += 4 * words
+        self.has_unchecked_shuffle = True
         self.hold(COPIES * words)
 
     def open_positions(self, lanes: int, rows: int, columns: int) -> None:

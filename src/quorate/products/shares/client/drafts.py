@@ -100,7 +100,7 @@ def plan_draft(plan: Plan, code: bytes, **options: Unpack[PlanOptions]) -> Draft
     )
     builder = (
         Builder()
-        .program(Program("plan", blob_digest(code), len(code), "pure", "run", "none", (), ()), code)
+        .program(Program("plan", blob_digest(code), len(code), "pure", plan.entry, "none", (), ()), code)
         .private_input(b"")
         .with_ownership_proof()
         .privacy(*tier.privacy)

@@ -196,7 +196,7 @@ async def _without_rounds(task: PartyTask, session: PartySession, ask: CallParty
 
 
 def _execution(task: PartyTask, session: PartySession, ended: PartyEnded) -> Execution:
-    record = session.record(bool(ended.opened))
+    record = session.record(bool(ended.opened), ended.out_of_range)
     if record.fault:
         detail = SENTENCES[ended.aborted] if ended.aborted else f"place {record.peer}"
         log.info("session of %s failed: %s, %s", task.id.hex()[:8], record.fault, detail)

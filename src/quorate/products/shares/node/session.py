@@ -182,7 +182,7 @@ class PartySession:
                 line.received.append(mark_of(whole[peer]))
         return all(self.state.peers[peer].has_ended for peer in self.awaited)
 
-    def record(self, has_result: bool) -> SessionRecord:
+    def record(self, has_result: bool, out_of_range: int | None = None) -> SessionRecord:
         """Return the session's log record. A party with a checked result reports no error, even if a peer failed."""
         return SessionRecord(
             fault="" if has_result else self.state.fault,
@@ -191,4 +191,5 @@ class PartySession:
             lines=tuple(line.record() for line in self._lines.values()),
             rounds=self._rounds,
             sent_bytes=self._sent_bytes,
+            out_of_range=out_of_range,
         )

@@ -26,6 +26,7 @@ from quorate.model.serialization.codec import decode, encode
 from quorate.model.shares.mpc_owners import OWNERS_MEDIA, Gathering, OwnerKeys
 from quorate.model.submission import Draws, JobIds, Wraps
 from quorate.model.units import JobId
+from quorate.mpc.blame import account, find_out_of_range
 from quorate.privacy.tier import PlanInputs
 from quorate.products.shares.client.drafts import plan_draft
 from quorate.products.shares.client.owners.inputs import opened
@@ -119,9 +120,7 @@ class Gatherer:
             result = await self._client.wait(job, final=False)
             count = int(result.arrays()[-1])
         except SessionFailed as error:
-            reason = await self._client.shares.reasons(job) or error.message
-            fix = "create a new proposal; an operator failed or cheated, or an owner's shares are inconsistent"
-            raise SessionFailed(reason, field=f"job {job[:12]}", fix=fix) from None
+            raise await self._explain_failure(JobId(kept.job), error, keys.dropped) from None
         owners = tuple(name for name in self.papers.names if name not in keys.dropped)
         if count != len(owners):
             raise OwnerRange(
@@ -132,6 +131,22 @@ class Gatherer:
             )
         result = result if result.outcome.settlement else await self._client.wait(job)
         return Gathered(result.value(), job, owners, keys.dropped, result)
+
+    async def _explain_failure(self, job: JobId, error: SessionFailed, dropped: Mapping[str, str]) -> QuorateError:
+        logs = await self._client.shares.fetch_logs(job.hex())
+        number = find_out_of_range(logs)
+        for name, own in zip(self.papers.names, self.papers.inputs.numbers, strict=True):
+            if number in own and name not in dropped:  # The zeros for an absent owner are not its fault.
+                given = self.papers.inputs.plan.inputs[number]
+                return OwnerRange(
+                    "the operators found a number outside the proposed range in this owner's secret shares",
+                    field=f"owner {name}",
+                    limit=f"{given.low} to {given.high} in input {number} of the plan",
+                    fix="create a new proposal without this owner, or have it join with unmodified software",
+                )
+        reason = account(logs, self._client.shares.operators(job), has_owners=True) or error.message
+        fix = "create a new proposal; an operator failed or cheated, or an owner's shares are inconsistent"
+        return SessionFailed(reason, field=f"job {job.hex()[:12]}", fix=fix)
 
     async def _run_once(self, name: str, kind: type[T], step: Callable[[], Any]) -> T:
         """Return the saved result of the step `name`. If there is none, run `step` and save its result."""

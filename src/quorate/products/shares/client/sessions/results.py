@@ -154,9 +154,13 @@ class OwnSessions:
         """Return the reasons that the members of a failed session logged for giving up, or "" if there are none."""
         from quorate.mpc.blame import account
 
+        return account(await self.fetch_logs(job), self.operators(JobId(bytes.fromhex(job))))
+
+    async def fetch_logs(self, job: str) -> dict[int, bytes]:
+        """Return the logs that the members have signed in their claims, by place."""
         keys = await self._keys.of(JobId(bytes.fromhex(job)))
         named = {at: one.log_digest for at, one in (await self._claims(keys.job_id)).items()}
-        return account(await self._opened(keys, "log", named, self._await_blob), self.operators(keys.job_id))
+        return await self._opened(keys, "log", named, self._await_blob)
 
     async def _await_blob(self, digest: Digest) -> bytes:
         for pause_s in LOG_PAUSES_S:
