@@ -21,6 +21,9 @@ except ImportError:
     raise MissingExtra("numpy", "shares") from None
 
 from quorate.products.shares.client import library
+from quorate.products.shares.client.frames.analyses import cox, glm, kaplan_meier, logrank
+from quorate.products.shares.client.frames.frame import concat
+from quorate.products.shares.client.frames.series import cut
 from quorate.products.shares.client.functions import (
     abs,
     all,
@@ -73,8 +76,8 @@ from quorate.products.shares.client.owners.blocking import (
     read_proposal,
     withdraw,
 )
-from quorate.products.shares.client.owners.propose import expect
 from quorate.products.shares.client.program import SharesProgram, program
+from quorate.products.shares.client.studies.stand_ins import expect
 from quorate.products.shares.client.tracing.secret import Secret
 from quorate.tables import DataTable, table
 
@@ -88,20 +91,26 @@ __all__ = [
     "argmax",
     "argmin",
     "clip",
+    "concat",
     "concatenate",
     "convolve",
     "corrcoef",
     "cov",
+    "cox",
     "cumsum",
+    "cut",
     "dot",
     "exp",
     "expect",
     "gather",
+    "glm",
     "histogram",
     "inv",
     "join",
+    "kaplan_meier",
     "library",
     "log",
+    "logrank",
     "lookup",
     "max",
     "maximum",

@@ -59,6 +59,8 @@ class ProposeOptions:
     """For an average: the minimum number of owners that must take part (default: all)."""
     hours: float = 72
     """How long the owners have to join and release their keys, in hours."""
+    min_rows: int | None = None
+    """Have the operators suppress each result over fewer rows (default: 5, but none for a study of plain sums)."""
     entry: str = ""
     """The function to use, if the script has several."""
 
@@ -113,7 +115,10 @@ def _proposed(study: str, owners: list[str], terms: ProposeOptions, average: Ave
                 f"--{name} applies only to an average, not to a script", field=name, fix=f"omit --{name}"
             )
         with as_script(Path(study)):
-            return proposing.study_of(function_in(Path(study), terms.entry)[1])
+            return proposing.study_of(function_in(Path(study), terms.entry)[1], terms.min_rows)
+    if terms.min_rows is not None:
+        message = "--min-rows applies only to a script, not to an average"
+        raise errors.ContradictoryOptions(message, field="min-rows", fix="omit --min-rows")
     if terms.entry or average.size is None:
         raise errors.InvalidField(
             "an average needs --size, and does not accept --entry",
@@ -146,6 +151,8 @@ class OwnerOptions(TableFileOptions):
     """Pass repeated-data to contribute data that you have already contributed to another proposal."""
     epsilon_budget: float = 10
     """The total epsilon (privacy loss) that all your averages with noise may spend."""
+    min_rows: int | None = None
+    """Decline the proposal unless it suppresses each result that rests on fewer rows."""
 
 
 def join(
@@ -165,6 +172,8 @@ def join(
     how = how or OwnerOptions()
     job = ""
     joiner.epsilon_budget = how.epsilon_budget
+    if how.min_rows is not None:
+        joiner.work.require_suppression(how.min_rows)
     if how.agree:
         require_agreed(joiner, how.agree)
     if not (joiner.has_joined or output.json):

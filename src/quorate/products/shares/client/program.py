@@ -14,7 +14,7 @@ import functools
 import inspect
 import sys
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Never, Unpack, overload
+from typing import Any, Literal, Never, Unpack, overload
 
 from quorate.client.blocking import connect
 from quorate.client.client import Home, aconnect
@@ -30,7 +30,7 @@ from quorate.products.shares.client.drafts import PlanOptions, draft_of
 from quorate.products.shares.client.functions import whole_number
 from quorate.products.shares.client.sessions.postprocessing import finished
 from quorate.products.shares.client.tracing.secret import TRACING
-from quorate.products.shares.client.tracing.tracer import Traced, trace
+from quorate.products.shares.client.tracing.tracer import Traced, TraceOptions, trace
 from quorate.tables.fixed_point import PLACES_MAX
 
 
@@ -38,6 +38,7 @@ class ProgramOptions(PlanOptions, total=False):
     """The keyword parameters of `program`, for the methods that override only some of them."""
 
     places: int | None
+    style: Literal["numpy", "pandas"]
     home: Home
     attempts: int
     submitted: OnSubmitted | None
@@ -55,6 +56,7 @@ def program(
     /,
     *,
     places: int | None = UNSET,
+    style: Literal["numpy", "pandas"] = UNSET,
     operators: str | Sequence[str] | None = UNSET,
     budget_micro: int | None = UNSET,
     run_ms: int | None = UNSET,
@@ -80,6 +82,8 @@ def program(
     Args:
         function: The function to decorate. Omit it to pass options: `@qs.program(...)`.
         places: The minimum number of decimal places to keep when a value has to be rounded. Default: 4.
+        style: With "pandas", tables have masks, `groupby`, `merge` and missing values, and methods mean what they do
+            in pandas. Default: "numpy".
         operators: The names of the only operators that may receive a share; at least three. Default: any.
         budget_micro: The maximum that may be held in escrow, in micro-credits. Default: 100,000,000 (100 credits).
         run_ms: The time limit, in milliseconds. Default: a minute, plus an estimate for the computation.
@@ -143,6 +147,9 @@ class SharesProgram:
             )
         if options.get("places") is not None:
             whole_number(options["places"], "places", PLACES_MAX)
+        if options.get("style", "numpy") not in ("numpy", "pandas"):
+            message = f"there is no style named {options['style']!r}"
+            raise InvalidField(message, field="style", limit="numpy, pandas", fix="use one of the listed styles")
         functools.update_wrapper(self, function)
         self._function = function
         self.stated = options
@@ -189,7 +196,7 @@ class SharesProgram:
             The recording. Its `plan` is everything that the operators see of the function and of the data.
         """
         options, own = self._split(keywords)
-        return trace(self._function, arguments, own, options.get("places"))
+        return trace(self._function, arguments, own, TraceOptions(options.get("places"), options.get("style", "numpy")))
 
     def preview(self, /, *arguments: Any, **keywords: Any) -> Any:
         """Compute the value with plain numpy on this machine. This needs no network and costs nothing.

@@ -51,6 +51,7 @@ def propose(
     least: int | None = None,
     operators: str | Sequence[str] | None = None,
     hours: float = HOURS,
+    min_rows: int | None = None,
     home: Home = None,
     user: str = USER,
     **unknown: Never,
@@ -64,6 +65,8 @@ def propose(
         least: The minimum number of owners with which the computation goes ahead. Default: all.
         operators: The names of the three operators that compute. Default: chosen from the current offers.
         hours: How long the proposal is open, in hours; at most 720. Default: 72.
+        min_rows: The operators suppress each result that rests on fewer rows. Default: 5, or no suppression if the
+            study only adds up products and does not have `style="pandas"`.
         home: The Quorate home directory. Default: `QUORATE_HOME`.
         user: The subdirectory of `home` that contains your keys. Default: `client`.
         **unknown: Not accepted. Any other keyword raises InvalidField.
@@ -75,7 +78,7 @@ def propose(
         RevealingPlan: The result would reveal an owner's rows.
     """
     options = {"least": least, "operators": operators, "hours": hours, "home": home, "user": user, **unknown}
-    return _propose(study_of(study), folder, named_owners(owners), options)
+    return _propose(study_of(study, min_rows), folder, named_owners(owners), options)
 
 
 def propose_average(
@@ -173,6 +176,7 @@ def join(
     wait_s: float = WAIT_S,
     allow: Collection[str] = (),
     epsilon_budget: float = EPSILON_BUDGET,
+    min_rows: int | None = None,
     home: Home = None,
     user: str = USER,
     **reading: Unpack[ReadingKeywords],
@@ -187,6 +191,7 @@ def join(
         wait_s: How long to wait for the job, in seconds. Default: 300.
         allow: Weaknesses that you accept, by name. Default: none.
         epsilon_budget: The maximum epsilon that all your averages with noise may spend together. Default: 10.
+        min_rows: Decline the proposal unless it suppresses each result that rests on fewer rows. Default: no demand.
         home: The Quorate home directory. Default: `QUORATE_HOME`.
         user: The subdirectory of `home` that contains your keys. Default: `client`.
         **reading: The keywords with which `qs.table` parses a file: `decimal`, `separator`, `header_row`, `encoding`,
@@ -201,6 +206,8 @@ def join(
     joiner = joiner_of(folder, home, user)
     joiner.epsilon_budget = epsilon_budget
     require_agreed(joiner, agree)
+    if min_rows is not None:
+        joiner.work.require_suppression(min_rows)
     joiner.join(opened(joiner.work, table, reading), allow)
     return _run(lambda: joiner.keys_when_drawn(wait_s))
 

@@ -7,11 +7,17 @@ import re
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-from quorate.errors import BadProposal, RevealingPlan
+from quorate.errors import BadPlan, BadProposal, InvalidField, RevealingPlan
+from quorate.files.file_formatting import plural
+from quorate.model.job_parts.mpc_plan import VALUE_ELEMENTS_MAX
+from quorate.model.shares.study_outline import MIN_ROWS, StudyOutline
 from quorate.mpc.plans.circuit import PRIMES
 from quorate.mpc.plans.several_owners import Term, sum_plan, sums_in
 from quorate.products.shares.client.owners.noise import DELTA, DEVIATIONS_OF_ROOM, own_deviation
 from quorate.products.shares.client.owners.proposal_folder import ProposalFolder
+from quorate.products.shares.client.studies.expansion import Expansion, expand
+from quorate.products.shares.client.studies.operations import OwnedColumn
+from quorate.products.shares.client.studies.risks import list_warnings
 from quorate.tables import Column, folded
 
 ROWS_PER_SUM, ROWS_MIN = 5, 10
@@ -58,11 +64,24 @@ class ProposedWork:
             at: Column(titles[at], None, one.places, plan.inputs[at].low, plan.inputs[at].high, one.categories)
             for at, one in proposed.items()
         }
+        self.roles = {at: one.role for at, one in proposed.items()}
         self.rounded_to_integers = {self.columns[at] for at, one in proposed.items() if one.name != titles[at]}
         self.shapes = [plan.inputs[own[0]].shape for own in self.own]
         self.others = [at for at, one in enumerate(self.proposal.owners) if one.account != self.proposal.proposer]
         self.is_average = self.shapes[0][:-1] == (1,) and plan == sum_plan(len(self.own), plan.inputs[0])
+        self.is_average &= self.sheet.outline is None
+        self._proposed = proposed
+        self._expansion: Expansion | None = None
+        _require(bool(self.sheet.outline) or not any(self.roles.values()), "only a study with an outline has roles")
         self.sums = self._check_average() if self.is_average else self._check_study()
+
+    def require_suppression(self, min_rows: int) -> None:
+        """Raise RevealingPlan unless the operators suppress every result over fewer than `min_rows` rows."""
+        proposed = self.sheet.outline.min_rows if self.sheet.outline else 0
+        if proposed < require_min_rows(min_rows):
+            what = f"suppresses results only below {proposed} rows" if proposed else "suppresses no results"
+            fix = f"ask the proposer for a study with --min-rows {min_rows}"
+            raise RevealingPlan(f"the proposal {what}, but you demand {min_rows}", field="min-rows", fix=fix)
 
     @property
     def least_others(self) -> int:
@@ -105,7 +124,9 @@ class ProposedWork:
         _require(not (sheet.clip or sheet.epsilon_milli), "only an average can have clipping and noise")
         tables: list[int | None] = [None] * len(plan.inputs)
         for position, own in enumerate(self.own):
-            names = {folded(sheet.key), *(folded(self.columns[at].name) for at in own)}  # as in a table's lookup
+            # Names are folded as in a table's lookup.
+            requests = ((folded(self.columns[at].name), self.roles[at] == "presence") for at in own)
+            names = {(folded(sheet.key), False), *requests}
             _require(len(names) > len(own), "the proposal requests a column twice, or uses its key column as a number")
             for at in own:
                 tables[at] = table = 0 if sheet.key else position
@@ -113,6 +134,9 @@ class ProposedWork:
                     plan.inputs[at].shape == self.shapes[table][:1] != (),
                     "the columns of the proposal do not form a table",
                 )
+        if sheet.outline:
+            self._expansion = self._expand(sheet.outline)
+            return frozenset()
         sums = sums_in(self.papers.inputs.circuit, tables)
         for position in self.others:
             count, rows = sum(not set(term).isdisjoint(self.own[position]) for term in sums), self.shapes[position][0]
@@ -120,6 +144,30 @@ class ProposedWork:
                 text = f"{count} sums over only {rows} rows of {self.papers.names[position]} would reveal those rows"
                 raise RevealingPlan(text, field="plan", limit=f"at least {least} rows", fix="use more rows")
         return sums
+
+    def _expand(self, outline: StudyOutline) -> Expansion:
+        plan = self.papers.inputs.plan
+        columns = [
+            OwnedColumn(
+                self.papers.names[position], 0 if self.sheet.key else position, self._proposed[at], plan.inputs[at]
+            )
+            for position, own in enumerate(self.own)
+            for at in own
+        ]
+        try:
+            expansion = expand(outline, columns)
+        except BadPlan as error:
+            raise BadProposal(error.message, field="proposal", fix="ask the proposer for a new proposal") from None
+        _require(expansion.plan == plan, "the plan does not follow from the study's outline, so it cannot be explained")
+        return expansion
+
+    def _list_results(self) -> dict[str, str]:
+        """Return the lines that say what a study with an outline opens."""
+        if self._expansion is None:
+            return {}
+        results = enumerate(self._expansion.results.items(), 1)
+        lines = {f"result {number}": f"{plural(count, 'number')}: {text}" for number, (text, count) in results}
+        return lines | self._expansion.definitions
 
     def reading(self, position: int | None) -> ProposalReading:
         """Describe the proposal for the owner at `position`. With None, describe only what applies to all."""
@@ -131,6 +179,7 @@ class ProposedWork:
         lines = {
             "proposal": f"{name}, open until {until:%Y-%m-%d %H:%M} UTC",
             "computes": self._average() if self.is_average else self._study(),
+            **self._list_results(),
             "you give": "" if position is None else self._yours(position),
             "owners": f"{others}. The proposer chose these names: ask the owners for their keys.",
             "operators": f"{', '.join(proposal.operators)}. Any two of them together could read all tables.",
@@ -144,17 +193,21 @@ class ProposedWork:
         return f"{owner.name} (key {owner.account.hex()[:16]})"
 
     def _gives(self, position: int) -> str:
-        names = ", ".join(self.columns[at].name for at in self.own[position])
+        names = ", ".join(dict.fromkeys(self.columns[at].name for at in self.own[position]))
         return self._name_owner(position) + ("" if self.is_average else f" gives {names}")
 
     def _yours(self, position: int) -> str:
-        columns = [self.columns[at] for at in self.own[position]]
-        each = "; ".join(map(self._describe_column, columns))
+        each = "; ".join(map(self._describe_column, self.own[position]))
         size = f"{self.shapes[position][-1]:,} {'numbers' if self.is_average else 'rows'}"
         matched = f" Rows are matched by {self.sheet.key}; only a digest of that whole column is sent."
         return f"As {self.papers.names[position]}, shares of {size}; {each}.{matched if self.sheet.key else ''}"
 
-    def _describe_column(self, column: Column) -> str:
+    def _describe_column(self, at: int) -> str:
+        column = self.columns[at]
+        if self.roles[at] == "identifier":
+            return f"{column.name}: a digest of each identifier"
+        if self.roles[at] == "presence":
+            return f"{column.name}: which cells are missing"
         if column.categories:
             return f"{column} ({', '.join(column.categories)})"
         return f"{column}, rounded to integers" if column in self.rounded_to_integers else str(column)
@@ -172,6 +225,12 @@ class ProposedWork:
         )
 
     def _study(self) -> str:
+        if self._expansion and self.sheet.outline:
+            return (
+                f"The {plural(sum(self._expansion.results.values()), 'number')} below, up to constant factors, and "
+                f"what follows from them. The operators suppress each that rests on fewer than "
+                f"{self.sheet.outline.min_rows} rows."
+            )
         terms = sorted(self.sums, key=lambda term: (len(term), term))
         shown = ", ".join(" * ".join(self.columns[at].name for at in term) for term in terms[:TERMS_SHOWN])
         more = f", and {len(terms) - TERMS_SHOWN} more" if terms[TERMS_SHOWN:] else ""
@@ -180,6 +239,10 @@ class ProposedWork:
     def _reveals(self, position: int) -> str:
         if self.is_average:
             return self._reveals_of_average()
+        if self._expansion:
+            has_one_row = self.shapes[position] == (1,)
+            operations = self._expansion.operations
+            return " ".join(list_warnings(operations, has_one_row=has_one_row, is_matched=bool(self.sheet.key)))
         own, circuit = set(self.own[position]), self.papers.inputs.circuit
         yours = [set(term) for term in self.sums if own & set(term)]
         words = f"The proposer can learn {len(yours)} sums with your columns, exactly and without noise."
@@ -211,6 +274,14 @@ class ProposedWork:
             "your whole vector, if those owners add their noise. If they collude with the proposer, only your own "
             f"noise hides you, which is 1/{self.least_others} of that variance."
         )
+
+
+def require_min_rows(min_rows: int) -> int:
+    if not (isinstance(min_rows, int) and MIN_ROWS <= min_rows <= VALUE_ELEMENTS_MAX):
+        limit = f"{MIN_ROWS} to {VALUE_ELEMENTS_MAX:,}"
+        message = f"{min_rows} is not a possible minimum number of rows"
+        raise InvalidField(message, field="min-rows", limit=limit, fix="pass an integer within the limit")
+    return min_rows
 
 
 def _require(holds: bool, reason: str) -> None:

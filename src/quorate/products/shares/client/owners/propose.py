@@ -2,46 +2,51 @@
 
 from __future__ import annotations
 
+import contextlib
 import inspect
 import math
 import tempfile
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from fractions import Fraction
 from itertools import combinations, islice
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import msgspec
-import numpy as np
+from msgspec.structs import replace
 
 from quorate.api.error_codes import error_named
 from quorate.client.client import Client
 from quorate.client.payments.money import account_named
 from quorate.client.wall_clock import now_ms
 from quorate.crypto.digests import KEY_BYTES, value_digest
-from quorate.errors import BadEpsilon, InvalidField, NameTaken, UnknownAccount, WrongArguments
+from quorate.errors import BadEpsilon, BadPlan, InvalidField, NameTaken, RevealingPlan, UnknownAccount, WrongArguments
 from quorate.files.local_paths import require_local
 from quorate.model.demands import operators_named
 from quorate.model.job import PARTS
-from quorate.model.job_parts.mpc_plan import VALUE_ELEMENTS_MAX, Plan, PlanInput
-from quorate.model.proposal_files import ProposalFile, ProposalSheet, ProposedColumn
+from quorate.model.job_parts.mpc_plan import Plan, PlanInput
+from quorate.model.proposal_files import ColumnRole, ProposalFile, ProposalSheet, ProposedColumn
 from quorate.model.responses.views import Quote
 from quorate.model.serialization.codec import encode
 from quorate.model.shares.mpc_owners import OWNERS_MAX, DataOwner, OwnersProposal
+from quorate.model.shares.study_outline import MIN_ROWS, StudyOutline
 from quorate.model.units import AMOUNT_MAX, Millis, NodeId
 from quorate.model.users.grant import DID, account_of
 from quorate.mpc.plans.checker import check
-from quorate.mpc.plans.several_owners import owned_plan, require_closed, sum_plan
+from quorate.mpc.plans.several_owners import owned_plan, require_closed, sum_plan, sums_in
 from quorate.products.shares.client.drafts import plan_draft
 from quorate.products.shares.client.functions import whole_number
 from quorate.products.shares.client.owners.inputs import AVERAGE_PLACES
 from quorate.products.shares.client.owners.noise import DEVIATIONS_OF_ROOM, own_deviation
 from quorate.products.shares.client.owners.proposal_folder import PROPOSAL, FolderName, ProposalFolder, put, signed_by
-from quorate.products.shares.client.owners.proposal_summary import ROUNDS_TO_INTEGERS, ProposedWork
+from quorate.products.shares.client.owners.proposal_summary import ROUNDS_TO_INTEGERS, ProposedWork, require_min_rows
 from quorate.products.shares.client.program import SharesProgram
 from quorate.products.shares.client.sessions.postprocessing import Earlier, packed
-from quorate.tables import Column, DataTable, column_of, table
+from quorate.products.shares.client.studies.expansion import expand
+from quorate.products.shares.client.studies.operations import OwnedColumn
+from quorate.products.shares.client.studies.stand_ins import ExpectedTable, StandIn
+from quorate.products.shares.client.tracing.tracer import Traced, TraceOptions, trace
+from quorate.tables import Column, column_of
 from quorate.tables.fixed_point import FOUND_PLACES_MAX
 
 HOURS, HOURS_MAX = 72, 24 * 30
@@ -50,44 +55,6 @@ EPSILON_MAX = 1000
 AVERAGED_MAX = 8_300_000
 """The most numbers, over all owners, whose shares fit into the input of one operator."""
 OwnerNames = Mapping[str, str] | Sequence[str]
-
-
-@dataclass(frozen=True)
-class ExpectedTable:
-    """The table that a study requires from one owner. `expect` creates it."""
-
-    stand_in: DataTable  # a table of dummy values with the required columns, for tracing
-    key: str
-    declared: frozenset[str] = frozenset()
-    """The columns whose decimal places the study declares."""
-
-
-def expect(
-    rows: int, columns: Mapping[str, Sequence[Any]], *, key: str = "", places: Mapping[str, int] | None = None
-) -> Any:
-    """Describe the table that one owner must contribute. Use it as the default of a parameter of a study.
-
-    Args:
-        rows: The number of rows.
-        columns: For each column name, its range as (lowest, highest), or the list of its categories.
-        key: A column by which the rows of all owners are matched. It must have the same values in each table. Default:
-            the rows are not matched.
-        places: The number of decimal places, by column name. Owners round their numbers to them. Default: all numbers
-            must be integers, and `join` rejects a table with others.
-
-    Example:
-        def study(clinic_b=qs.expect(200, {"age": (0, 120)}, key="patient"), ...): ...
-    """
-    listed = {name: one for name, one in columns.items() if all(isinstance(end, str) for end in one)}
-    ranges = {name: one for name, one in columns.items() if name not in listed}
-    count = whole_number(rows, "rows", VALUE_ELEMENTS_MAX)
-    cells = {name: np.repeat(np.asarray(one[:1]), count) for name, one in columns.items()}
-    if isinstance(places, int) and places:
-        fix = f"pass the places of each column, as in places={dict.fromkeys(ranges, places)}"
-        raise InvalidField("the decimal places are one number", field="places", fix=fix)
-    digits = dict.fromkeys(ranges, 0) | dict(places or {})
-    stand_in = table(cells, places=digits, ranges=ranges, categories=listed)
-    return ExpectedTable(stand_in, key, frozenset(map(stand_in.title, places or {})))
 
 
 class Proposed(NamedTuple):
@@ -99,17 +66,21 @@ class Proposed(NamedTuple):
     key: str = ""
     clip: int = 0
     epsilon_milli: int = 0
+    outline: StudyOutline | None = None
 
 
-def study_of(program: SharesProgram) -> Proposed:
-    """Trace a study. Each parameter with an `expect` default names an owner, with hyphens for underscores."""
+def study_of(program: SharesProgram, min_rows: int | None = None) -> Proposed:
+    """Trace a study. Each parameter with an `expect` default names an owner, with hyphens for underscores.
+
+    It gets an outline if it does more than add up products, has the style of pandas, or `min_rows` is given.
+    """
     if not isinstance(program, SharesProgram):
         raise InvalidField(
             "the study (the joint computation that you propose) is not a function marked with @qs.program",
             field="study",
             fix="add @qs.program above the function",
         )
-    for option in sorted(program.stated.keys() - {"places"}):
+    for option in sorted(program.stated.keys() - {"places", "style"}):
         raise InvalidField(
             "a study cannot set this option in @qs.program",
             field=option,
@@ -124,38 +95,85 @@ def study_of(program: SharesProgram) -> Proposed:
             field="study",
             fix=fix,
         )
-    tables = {name: _copy(one.stand_in) for name, one in expected.items()}  # one default may serve several owners
-    traced = program.trace(**tables)
-    numbers = {id(array): at for at, array in enumerate(traced.arrays)}
-    used = {name: [one for one in given.values() if id(one.integers) in numbers] for name, given in tables.items()}
-    if not all(used.values()) or sum(map(len, used.values())) != len(numbers):
-        raise WrongArguments(
-            "the study must use every owner's table, and no other secret value",
-            field="study",
-            fix="change the function accordingly",
-        )
-    plan = owned_plan(traced.plan, [[numbers[id(one.integers)] for one in own] for own in used.values()])
-    columns = {
-        name.replace("_", "-"): [_propose_column(one, expected[name]) for one in own] for name, own in used.items()
-    }
-    return Proposed(plan, traced.finish, columns, next(iter(expected.values())).key)
+    study = _Study(program, expected)
+    if study.style == "numpy" and min_rows is None:
+        with contextlib.suppress(BadPlan, RevealingPlan):  # A study of sums stays one that older releases can join.
+            return study.propose_sums()
+    return study.propose_outline(MIN_ROWS if min_rows is None else require_min_rows(min_rows))
 
 
-def _propose_column(column: Column, expected: ExpectedTable) -> ProposedColumn:
+class _Study:
+    """The function of a study, and stand-ins for the tables of its owners."""
+
+    def __init__(self, program: SharesProgram, expected: dict[str, ExpectedTable]) -> None:
+        self.style = program.stated.get("style", "numpy")
+        self._program = program
+        self._expected = expected
+        self._key = next(iter(expected.values())).key
+        self._stand_ins = {name: StandIn(one) for name, one in expected.items()}
+        if self.style == "numpy" and any(one.identifiers or one.optional for one in expected.values()):
+            message = "only the style of pandas has identifiers and missing cells"
+            raise WrongArguments(message, field="study", fix='write @qs.program(style="pandas")')
+
+    def _trace(self, min_rows: int) -> tuple[Traced, dict[int, OwnedColumn]]:
+        """Return the recording, and the columns that it uses by their number in it, in the order of their owners."""
+        tables = {name: one if self.style == "pandas" else one.table for name, one in self._stand_ins.items()}
+        rows = min((one.rows for one in self._stand_ins.values() if one.rows > 1), default=1) if min_rows else 0
+        options = TraceOptions(self._program.stated.get("places"), self.style, min_rows, rows)
+        traced = trace(self._program.__wrapped__, (), tables, options)  # type: ignore[attr-defined]
+        numbers = {id(array): at for at, array in enumerate(traced.arrays)}
+        used = {}
+        for position, (name, stand_in) in enumerate(self._stand_ins.items()):
+            for (_, role), one in stand_in.columns.items():
+                if id(one.integers) in numbers:
+                    column = _propose_column(one, role, self._expected[name])
+                    given = PlanInput(one.integers.shape, max(one.low, -(2**63)), min(one.high, 2**63 - 1))
+                    owned = OwnedColumn(name.replace("_", "-"), 0 if self._key else position, column, given)
+                    used[numbers[id(one.integers)]] = owned
+        if len(used) != len(numbers) or len({owned.owner for owned in used.values()}) < len(tables):
+            raise WrongArguments(
+                "the study must use every owner's table, and no other secret value",
+                field="study",
+                fix="change the function accordingly",
+            )
+        return traced, used
+
+    def propose_sums(self) -> Proposed:
+        """Return the study as sums of products. Raises BadPlan or RevealingPlan if it does more."""
+        traced, used = self._trace(0)
+        circuit = check(traced.plan)
+        by_owner = [[at for at in used if used[at].owner == owner] for owner in _group_columns(used)]
+        plan = owned_plan(traced.plan, by_owner)
+        require_closed(check(plan))
+        sums_in(circuit, [used[at].table for at in sorted(used)])
+        return Proposed(plan, traced.finish, _group_columns(used), self._key)
+
+    def propose_outline(self, min_rows: int) -> Proposed:
+        traced, used = self._trace(min_rows)
+        assert traced.outline is not None
+        numbers = {at: number for number, at in enumerate(used)}
+
+        def renumber(values: tuple[int, ...]) -> tuple[int, ...]:
+            return tuple(numbers.get(at, at) for at in values)
+
+        steps = tuple(replace(step, operands=renumber(step.operands)) for step in traced.outline.steps)
+        outline = replace(traced.outline, steps=steps, outputs=renumber(traced.outline.outputs))
+        plan = expand(outline, list(used.values())).plan
+        return Proposed(plan, traced.finish, _group_columns(used), self._key, outline=outline)
+
+
+def _group_columns(used: dict[int, OwnedColumn]) -> dict[str, list[ProposedColumn]]:
+    columns: dict[str, list[ProposedColumn]] = {}
+    for owned in used.values():
+        columns.setdefault(owned.owner, []).append(owned.column)
+    return columns
+
+
+def _propose_column(column: Column, role: ColumnRole, expected: ExpectedTable) -> ProposedColumn:
     name = column.name.rstrip(ROUNDS_TO_INTEGERS)
-    if column.name in expected.declared and not column.places:
+    if column.name in expected.declared and not column.places and role != "presence":
         name += ROUNDS_TO_INTEGERS
-    return ProposedColumn(name, column.places, tuple(map(str, column.categories)))
-
-
-def _copy(stand_in: DataTable) -> DataTable:
-    listed = {name: one.categories for name, one in stand_in.items() if one.categories}
-    numbers = {name: one for name, one in stand_in.items() if name not in listed}
-    ranges = {name: [Fraction(end, 10**one.places) for end in (one.low, one.high)] for name, one in numbers.items()}
-    cells = {name: np.repeat(listed[name][0], stand_in.rows) for name in listed}
-    cells |= {name: one.values for name, one in numbers.items()}
-    places = {name: one.places for name, one in numbers.items()}
-    return table({name: cells[name] for name in stand_in}, places=places, ranges=ranges, categories=listed)
+    return ProposedColumn(name, column.places, tuple(map(str, column.categories)), role)
 
 
 class AverageTerms(NamedTuple):

@@ -6,14 +6,17 @@ The steps are plain data, stored with the job's keys, so another process can fin
 
 from __future__ import annotations
 
+import importlib
 import math
 import operator
 from collections.abc import Callable, Sequence
 from fractions import Fraction
+from types import ModuleType
 from typing import Any, NamedTuple
 
 import numpy as np
 
+from quorate.client.user_text.user_warnings import print_warning
 from quorate.errors import InvalidField
 from quorate.guest.values import pack, unpack
 
@@ -21,7 +24,41 @@ EXACT_ELEMENTS_MAX = 4096
 EXACT_EQUATIONS_MAX = 24
 EXACT_BITS_MAX = 4096
 """A fraction with more bits becomes a float, because a loop can double its length in each iteration."""
+SUPPRESSED = (
+    "the operators suppressed some results, which are NaN: a group, a filter or a condition had too few rows; merge "
+    "small groups, or omit rare categories"
+)
 _DENOMINATOR_MAX = 10**6
+_KEEP_NAN = frozenset(
+    [
+        "suppressible",
+        "add",
+        "subtract",
+        "multiply",
+        "divide",
+        "negative",
+        "absolute",
+        "matmul",
+        "sum",
+        "cumsum",
+        "var",
+        "max",
+        "min",
+        "maximum",
+        "minimum",
+        "sqrt",
+        "exp",
+        "log",
+        "log2",
+        "log10",
+        "round",
+        "reshape",
+        "transpose",
+        "broadcast_to",
+        "concatenate",
+        "getitem",
+    ]
+)
 
 
 class Earlier(NamedTuple):
@@ -99,29 +136,86 @@ def operand_count(name: str) -> int:
 
 
 def packed(values: Sequence[tuple[Any, ...]], result: Any) -> bytes:
-    """Serialize the steps: (kind, "output", index, unit) or (kind, function, arguments, keywords). Kinds are
-    numpy's."""
+    """Serialize the steps: (kind, "output", index, unit) or (kind, function, arguments, keywords). Kinds are numpy's,
+    and "O" is an object of pandas. In place of "output", "suppressible" reads a study's output whose lowest bit says
+    whether each element is shown."""
     return pack(([_tagged(value) for value in values], _tagged(result)), "the result")
 
 
 def finished(finish: bytes, arrays: Sequence[Any]) -> Any:
     """Apply the serialized steps `finish` to the plan's integer outputs, and return the program's value."""
     steps, result = unpack(finish)
-    values: list[Any] = []
-    kinds = []
+    values = _Values(arrays)
     for step in steps:
-        kind, name, first, second = _untagged(step, values.__getitem__)
-        found = (
-            _apply_unit(np.asarray(arrays[first]), second, kind) if name == "output" else _run_step(name, first, second)
-        )
-        values.append(np.asarray(found) if kind == "f" else _as_kind(found, kind))
-        kinds.append(kind)
+        values.add(step)
+    if values.suppressed:
+        print_warning(SUPPRESSED)
+    return _untagged(result, values.show)
 
-    def shown(number: int) -> Any:
-        array = _as_kind(values[number], kinds[number])
+
+class _Values:
+    """The values of the steps so far.
+
+    A suppressed element is NaN. If a step could hide that, as a comparison or a sum in pandas would, its whole result
+    is NaN instead, and counts as *lost*.
+    """
+
+    def __init__(self, arrays: Sequence[Any]) -> None:
+        self.suppressed: set[int] = set()
+        self._lost: set[int] = set()
+        self._arrays = arrays
+        self._values: list[Any] = []
+        self._kinds: list[str] = []
+
+    def show(self, number: int) -> Any:
+        if self._kinds[number] == "O":
+            return self._values[number]
+        array = _as_kind(self._values[number], self._kinds[number])
         return array if array.ndim else array.item()
 
-    return _untagged(result, shown)
+    def add(self, step: tuple[str, Any]) -> None:
+        used: list[int] = []
+        kind, name, first, _ = _untagged(step, lambda number: used.append(number))
+        number = len(self._values)
+        may_have_gaps = name == "suppressible" or not self.suppressed.isdisjoint(used)
+        if not self._lost.isdisjoint(used) or (may_have_gaps and not _keeps_suppression(kind, name, first)):
+            self._lost.add(number)
+            kind = "f"
+            found = math.nan
+        else:
+            found = self._compute(*_untagged(step, self.show if kind == "O" else self._values.__getitem__))
+        if may_have_gaps and _has_gaps(found, kind):
+            self.suppressed.add(number)
+            kind = "O" if kind == "O" else "f"
+        self._values.append(found if kind == "O" else np.asarray(found) if kind == "f" else _as_kind(found, kind))
+        self._kinds.append(kind)
+
+    def _compute(self, kind: str, name: str, first: Any, second: Any) -> Any:
+        if name == "output":
+            return _apply_unit(np.asarray(self._arrays[first]), second, kind)
+        if name == "suppressible":
+            flagged = np.asarray(self._arrays[first])
+            found = _apply_unit(np.asarray(flagged >> 1), second, kind)
+            return found if np.all(flagged & 1) else np.where(flagged & 1, _as_kind(found, "f"), math.nan)
+        if name == "require_none":
+            if np.any(first[0]):
+                raise InvalidField(second["message"], field=second["line"], fix=second["fix"])
+            return False
+        return import_pandas_results().STEPS[name](*first) if kind == "O" else _run_step(name, first, second)
+
+
+def import_pandas_results() -> ModuleType:
+    return importlib.import_module("quorate.products.shares.client.sessions.pandas_results")  # pandas is optional
+
+
+def _keeps_suppression(kind: str, name: str, arguments: Any) -> bool:
+    if kind == "O":
+        return bool(import_pandas_results().keeps_suppression(name, arguments))
+    return name in _KEEP_NAN
+
+
+def _has_gaps(value: Any, kind: str) -> bool:
+    return bool(import_pandas_results().has_gaps(value) if kind == "O" else np.isnan(_as_kind(value, "f")).any())
 
 
 def _apply_unit(integers: Any, unit: Fraction, kind: str) -> Any:

@@ -43,7 +43,7 @@ def _bits_finer(unit: Fraction, fraction_bits: int) -> int:
     return int(1 / (unit * 2**fraction_bits)).bit_length() - 1
 
 
-def _shifted(x: Scaled, dropped: int) -> Scaled:
+def drop_bits(x: Scaled, dropped: int) -> Scaled:
     """Round a secret by dropping its lowest `dropped` bits, unless that is too few to be worthwhile."""
     if dropped < DROPPED_BITS_MIN or not x.gate.secret:
         return x
@@ -52,13 +52,13 @@ def _shifted(x: Scaled, dropped: int) -> Scaled:
 
 
 def rescale(x: Scaled, places: int) -> Scaled:
-    return _shifted(x, min(_bits_finer(x.unit, bits_for(places)), x.gate.bits - 1))
+    return drop_bits(x, min(_bits_finer(x.unit, bits_for(places)), x.gate.bits - 1))
 
 
 def coarse(x: Scaled) -> Scaled:
     """Round `x` if the recording rounds. A range below 1 keeps its significant bits, as a large factor may follow."""
     bits = x.recording.fraction_bits
-    rounded = x if bits is None else _shifted(x, min(_bits_finer(x.unit, bits), x.gate.bits - 1 - bits))
+    rounded = x if bits is None else drop_bits(x, min(_bits_finer(x.unit, bits), x.gate.bits - 1 - bits))
     for sizes in () if rounded is x else _input_sizes(x):
         if 0 < sizes.max() < WIPED_UNITS * float(rounded.unit):
             raise _erasure_error(sizes.max())

@@ -177,6 +177,9 @@ def _histogram(a: Any, bins: Any = 10, range: Any = None) -> tuple[Any, Any]:  #
             "the edges of a histogram cannot depend on secret values", fix="pass range=(low, high), or the edges"
         )
     edges, x = np.histogram_bin_edges([], bins, range), a.reshape(-1, 1)
+    if a.tracing.study_rows:  # Each bin needs a sum of its own, so that a small one is suppressed.
+        is_below = np.concatenate([x < edges[:-1], x <= edges[-1]], 1)
+        return np.sum(is_below[:, 1:] & ~is_below[:, :-1], 0), edges
     return np.diff(np.concatenate([np.sum(x < edges[:-1], 0), np.sum(x <= edges[-1], 0)])), edges
 
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import contextlib
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from fractions import Fraction
 from typing import Any
@@ -12,6 +13,7 @@ import numpy as np
 from quorate.errors import BadPlan
 from quorate.model.job_parts import mpc_plan as plans
 from quorate.model.job_parts.mpc_plan import Plan, PlanConstant, PlanInput, PlanOperation, PlanStep
+from quorate.model.shares.study_outline import OutlineStep, StudyOutline
 from quorate.mpc.plans.arrays import constant_of, moved
 from quorate.mpc.plans.checker import GateList
 from quorate.mpc.plans.circuit import MOVES, Gate
@@ -34,6 +36,9 @@ class Recording:
         self._known: dict[PlanStep | PlanConstant, int] = {}
         self._circuit = GateList()
         self.gates = self._circuit.gates
+        self._outer_steps: list[tuple[OutlineStep, Sequence[int]]] = []
+        """The steps outside of routines, and the calls of routines, each with the gates of its results."""
+        self._is_in_routine = False
 
     def input(self, integers: Any, low: int, high: int) -> int:
         stated = PlanInput(integers.shape, max(low, -(2**63)), min(high, 2**63 - 1))
@@ -67,7 +72,44 @@ class Recording:
             _require_few(len(operands), plans.OPERANDS_MAX, "operands in one step")
             self._known[step] = at = self._circuit.step(operation, step.operands, step.attributes)
             self.steps[at] = step
+        if not self._is_in_routine:
+            self._outer_steps.append((OutlineStep(operation, step.operands, step.attributes), [self._known[step]]))
         return self._known[step]
+
+    @contextlib.contextmanager
+    def routine(self, name: str, operands: Sequence[int], attributes: Sequence[int]) -> Iterator[list[int]]:
+        """Make the steps of the block one step of the outline. The block adds its results to the yielded list."""
+        results: list[int] = []
+        self._is_in_routine = True
+        try:
+            yield results
+        finally:
+            self._is_in_routine = False
+        self._outer_steps.append((OutlineStep(name, tuple(operands), tuple(map(int, attributes))), results))
+
+    def outline(self, outputs: Sequence[int], min_rows: int) -> tuple[StudyOutline, tuple[Any, ...]]:
+        """Return the outline of a study that opens these gates, and the arrays of the inputs that it uses."""
+        makers = {at: index for index, (_, results) in reversed([*enumerate(self._outer_steps)]) for at in results}
+        needed = set(outputs)
+        kept = []
+        for index, (step, results) in reversed([*enumerate(self._outer_steps)]):
+            if any(at in needed and makers[at] == index for at in results):
+                needed.update(step.operands)
+                kept.append((step, results))
+        inputs, constants = (sorted(needed & set(of)) for of in (self._inputs, self._constants))
+        _require_few(max(len(kept), len(constants)), plans.STEPS_MAX, "steps")
+        _require_few(len(outputs), plans.OUTPUTS_MAX - 1, "results")
+        order = [*inputs, *constants, *(at for _, results in reversed(kept) for at in results)]
+        numbers = {at: number for number, at in reversed([*enumerate(order)])}
+        outline = StudyOutline(
+            tuple(self._constants[at] for at in constants),
+            tuple(
+                OutlineStep(s.operation, tuple(numbers[at] for at in s.operands), s.attributes) for s, _ in kept[::-1]
+            ),
+            tuple(numbers[at] for at in outputs),
+            min_rows,
+        )
+        return outline, tuple(self._inputs[at][1] for at in inputs)
 
     def input_sizes(self, at: int) -> list[Any]:
         """Return the absolute values, in gate `at`'s unit, of each input that it only rearranges, scales or rounds.

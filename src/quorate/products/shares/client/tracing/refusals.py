@@ -63,6 +63,20 @@ def needs_value(what: str, instead: str = "return the value to see it") -> Secre
     )
 
 
+def from_pandas() -> NotOnShares:
+    fix = "use qs.concat for pd.concat, qs.cut for pd.cut, and groupby([a, b]).size().unstack() for pd.crosstab"
+    return NotOnShares("the functions of pandas do not accept a secret table or column", fix=fix)
+
+
+def only_on_client(name: str) -> NotOnShares:
+    """Return the error for a step that the operators would need, but that only the client can compute."""
+    fix = {
+        "solve": "fit the model with qs.glm or qs.cox, or solve only after the last sum",
+        "floor_divide": "form the classes with qs.cut or with comparisons",
+    }.get(name, "compute it as a column of the plain data, before you share that")
+    return NotOnShares(f"the operators cannot compute {name}, and a later summary needs its result", fix=fix)
+
+
 def too_early(step: str, name: str) -> NotOnShares:
     return NotOnShares(
         f"{step} runs on your machine after the operators have finished, so they cannot compute {name} of its result",

@@ -17,7 +17,15 @@ import numpy as np
 
 from quorate.errors import BadPlan, NotOnShares, SecretInPython
 from quorate.products.shares.client.sessions.postprocessing import ON_CLIENT, operand_count
-from quorate.products.shares.client.tracing import arithmetic, axes, derived_functions, like_pandas, quantiles, refusals
+from quorate.products.shares.client.tracing import (
+    arithmetic,
+    axes,
+    derived_functions,
+    like_pandas,
+    quantiles,
+    refusals,
+    row_functions,
+)
 from quorate.products.shares.client.tracing.derived_functions import COMPOSED
 from quorate.products.shares.client.tracing.leak_check import require_marked
 from quorate.products.shares.client.tracing.public_numbers import public_array, scaled_of, within_reach
@@ -57,7 +65,7 @@ class ClientStep:
     arguments: tuple[Any, ...]
     keywords: dict[str, Any]
     shape: tuple[int, ...]
-    kind: str  # numpy's kind of the elements: "b", "i" or "f"
+    kind: str  # numpy's kind of the elements: "b", "i" or "f", or "O" for an object of pandas
     cause: str
 
 
@@ -66,12 +74,31 @@ class Tracing:
     """The state of one traced run of a program's function."""
 
     recording: Recording
+    promote: Callable[[Any], Any]
+    """Returns a value as one of the operators, even if it is a step of the client."""
+    study_rows: int = 0
+    """In a study with an outline, the number of rows of its smallest table. Otherwise 0."""
     columns: dict[Column, Secret] = field(default_factory=dict)
     client_steps: list[ClientStep] = field(default_factory=list)
     depth: int = 0
     """The nesting depth of `apply`. Only the outermost call comes from the user's code."""
     warnings: dict[str, None] = field(default_factory=dict)
     """An ordered set of warnings about lines at which pandas would give a different result."""
+    promoted: dict[ClientStep, Secret] = field(default_factory=dict)
+    bounds: dict[ClientStep, tuple[float, float]] = field(default_factory=dict)
+    """The known ranges of some steps of the client, for the case that they are promoted."""
+    checks: dict[int, ClientStep] = field(default_factory=dict)
+    """The steps that end the job with an error if a secret is 1, by the gate of that secret."""
+
+    def has_rows(self, x: Secret) -> bool:
+        """Return whether x has a value for each row, which the client should not get just to summarize it."""
+        return x.raw or 0 < self.study_rows <= max(x.shape, default=0)
+
+    def require_none(self, faults: Scaled, message: str, fix: str = "check the data, or narrow the ranges") -> None:
+        """Make the result an error if any element of `faults` is 1."""
+        words = {"message": message, "line": like_pandas.find_user_line(), "fix": fix}
+        secret = Secret(self, faults.read_as("b", 1), False)
+        self.checks.setdefault(faults.at, ClientStep("require_none", (secret,), words, (), "b", "require_none"))
 
     def warn(self, difference: str) -> None:
         if difference:
@@ -89,7 +116,12 @@ TRACING: ContextVar[Tracing | None] = ContextVar("tracing", default=None)
 
 
 def _both_ways(name: str) -> tuple[Callable[[Any, Any], Any], Callable[[Any, Any], Any]]:
-    return lambda self, other: apply(name, self, other), lambda self, other: apply(name, other, self)
+    return _operator(name), lambda self, other: apply(name, other, self)
+
+
+def _operator(name: str) -> Callable[[Any, Any], Any]:
+    """Return a binary operator, which leaves the work to an operand that has the meaning of pandas."""
+    return lambda self, other: NotImplemented if isinstance(other, LikePandas) else apply(name, self, other)
 
 
 def _method(name: str) -> Callable[..., Any]:
@@ -103,12 +135,31 @@ def _refused(*words: str) -> Callable[..., Any]:
     return refuse
 
 
+class LikePandas:
+    """The base of the objects of `style="pandas"`. The numpy functions on secrets take them as arrays, if they can."""
+
+    def as_array(self) -> Any:
+        raise NotImplementedError
+
+
+class ClientObject(LikePandas):
+    """An object of pandas that the client builds from opened values."""
+
+    tracing: Tracing
+    value: ClientStep
+
+    def as_array(self) -> Any:
+        return self
+
+
 class LikeAnArray:
     """A mixin that forwards Python's operators and numpy's functions to `apply`."""
 
     __pandas_priority__ = 5000
 
     def __array_ufunc__(self, ufunc: Any, method: str, *operands: Any, **keywords: Any) -> Any:
+        if any(isinstance(operand, LikePandas) for operand in operands):
+            return NotImplemented
         name = ufunc.__name__ if method == "__call__" else f"{ufunc.__name__}.{method}"
         if name in _OF_UFUNCS:
             return apply(_OF_UFUNCS[name], *operands, **{"axis": 0, **keywords})
@@ -118,6 +169,8 @@ class LikeAnArray:
         return apply(name, *operands)
 
     def __array_function__(self, function: Any, types: Any, arguments: Any, keywords: Any) -> Any:
+        if any(issubclass(one, LikePandas) for one in types):
+            return NotImplemented
         return apply(function.__name__, *arguments, **keywords)
 
     __add__, __radd__ = _both_ways("add")
@@ -239,7 +292,7 @@ class Secret(LikeAnArray):
             "a secret array cannot be modified in place", fix="create a new array with qs.where or qs.concatenate"
         )
 
-    __eq__, __ne__ = _method("equal"), _method("not_equal")
+    __eq__, __ne__ = _operator("equal"), _operator("not_equal")
     __neg__ = _method("negative")
     __pos__ = _method("positive")
     __abs__ = _method("absolute")
@@ -302,6 +355,8 @@ def secrets_in(value: Any) -> list[Secret]:
 def shared(value: Any) -> Any:
     """Convert a table or a column, also from pandas, to a `Secret`. Outside a program, a column becomes plain."""
     tracing = TRACING.get()
+    if isinstance(value, LikePandas):
+        return value.as_array()
     if isinstance(value, Secret):
         if value.tracing is not tracing:
             raise NotOnShares(
@@ -367,6 +422,8 @@ def _dispatch(name: str, arguments: tuple[Any, ...], keywords: dict[str, Any]) -
     secrets = secrets_in((arguments, keywords))
     if name in ON_CLIENT and any(isinstance(x.value, ClientStep) for x in secrets):
         return on_client(name, arguments, keywords)
+    if (found := _find_by_sorting(name, arguments, keywords)) is not None:
+        return found
     if name in COMPOSED:
         return COMPOSED[name](*arguments, **keywords)
     if name in ON_SHARES and (found := _on_shares(name, arguments, keywords, secrets[0].tracing.recording)):
@@ -379,6 +436,19 @@ def _dispatch(name: str, arguments: tuple[Any, ...], keywords: dict[str, Any]) -
         if not y.ndim and y.item() in range(EXPONENT_MAX + 1):
             return derived_functions.power(x * 1.0 if kind == "f" else x, int(y))
     return on_client(name, arguments, keywords)
+
+
+def _find_by_sorting(name: str, arguments: tuple[Any, ...], keywords: dict[str, Any]) -> Secret | None:
+    """Return an extreme or quantiles of a study's rows. The usual ways pick rows by position, which owners decline."""
+    x, *options = arguments
+    is_column = isinstance(x, Secret) and x.tracing.study_rows and x.ndim == 1 and x.tracing.has_rows(x)
+    if name not in ("max", "min", "quantile") or not is_column or keywords.get("method", "linear") != "linear":
+        return None
+    levels = np.asarray({"max": 1, "min": 0}[name] if name != "quantile" else keywords.get("q", (*options, 0)[0]))
+    every_row = axes.reshape(row_functions.mark_all(x.value), (-1, 1))
+    found = row_functions.find_quantiles(x.value, every_row, levels.ravel().tolist())
+    shape = (*levels.shape, *[1] * bool(keywords.get("keepdims")))
+    return Secret(x.tracing, axes.reshape(found, shape).read_as("f" if name == "quantile" else x.value.kind), False)
 
 
 def _prepare(name: str, arguments: tuple[Any, ...], keywords: dict[str, Any]) -> tuple[Any, ...]:
@@ -440,16 +510,17 @@ def on_client(name: str, arguments: tuple[Any, ...], keywords: dict[str, Any]) -
     secrets = secrets_in((arguments, keywords))
     cause = next((x.value.cause for x in secrets if isinstance(x.value, ClientStep)), name)
     raw = any(x.raw for x in secrets) and name not in ("solve", "det")
-    if raw and name in _SUMMARIES:
+    tracing = secrets[0].tracing
+    if name in _SUMMARIES and any(map(tracing.has_rows, secrets)):
         # The client would get all its data back and summarize it itself, which makes the job pointless.
-        raise refusals.too_early(cause, name)
+        return apply(name, *mapped(arguments, tracing.promote), **keywords)  # type: ignore[no-any-return]
     with np.errstate(all="ignore"):
         function = np.linalg.solve if name == "solve" else ON_CLIENT[name]
         sample = np.asarray(function(*mapped(arguments, _sample), **keywords))
     kind = {"b": "b", "i": "i", "u": "i"}.get(sample.dtype.kind, "f")
     step = ClientStep(name, arguments, keywords, sample.shape, kind, cause)
-    secrets[0].tracing.client_steps.append(step)
-    return Secret(secrets[0].tracing, step, raw)
+    tracing.client_steps.append(step)
+    return Secret(tracing, step, raw)
 
 
 def _sample(x: Any) -> Any:

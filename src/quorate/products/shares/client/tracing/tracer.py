@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 
@@ -17,13 +17,19 @@ from quorate.errors import BadPlan, BadTable, CouldOverflow, MalformedBytes, Not
 from quorate.guest.values import NoPlainValue
 from quorate.model.job_parts.mpc_plan import Plan
 from quorate.model.serialization.codec import encode
+from quorate.model.shares.study_outline import StudyOutline
+from quorate.products.shares.client.frames.frame import open_frame
+from quorate.products.shares.client.frames.sources import ColumnSource, TableSource
 from quorate.products.shares.client.sessions.postprocessing import Earlier, packed
+from quorate.products.shares.client.tracing import refusals
 from quorate.products.shares.client.tracing.arithmetic import bits_for
 from quorate.products.shares.client.tracing.leak_check import UNMARKED_MAX, marked
 from quorate.products.shares.client.tracing.like_pandas import LIBRARIES, compare_attribute
+from quorate.products.shares.client.tracing.promotion import promote
 from quorate.products.shares.client.tracing.recorder import Recording, Scaled
 from quorate.products.shares.client.tracing.secret import (
     TRACING,
+    ClientObject,
     ClientStep,
     LikeAnArray,
     Secret,
@@ -31,7 +37,6 @@ from quorate.products.shares.client.tracing.secret import (
     apply,
     get_labels,
     mapped,
-    secrets_in,
     shared,
     with_labels,
 )
@@ -61,6 +66,8 @@ class Traced:
     """False if numbers are rounded to avoid an overflow."""
     warnings: tuple[str, ...] = ()
     """Warnings about lines of the function at which pandas would give a different result."""
+    outline: StudyOutline | None = field(default=None, repr=False)
+    """The outline of a study. `arrays` and `finish` then belong to the plan that is built from it."""
 
 
 class SecretTable(LikeAnArray, Mapping[str, Any]):
@@ -89,7 +96,7 @@ class SecretTable(LikeAnArray, Mapping[str, Any]):
             matrix = apply("stack", columns, 1)
             rows = get_labels(columns[0])
             return with_labels(matrix, (*rows, tuple(names))) if rows else matrix
-        fix = "index a column or t.matrix(); select rows with qs.where(condition, t['age'], 0)"
+        fix = "index a column or t.matrix(); select rows with @qs.program(style='pandas')"
         raise NotOnShares("a secret table can be indexed only by column names", fix=fix)
 
     def __getattr__(self, name: str) -> Any:
@@ -108,7 +115,19 @@ class SecretTable(LikeAnArray, Mapping[str, Any]):
         return apply("stack", [self[name] for name in self.columns], 1)
 
 
-def trace(function: Callable[..., Any], given: Sequence[Any], named: Mapping[str, Any], places: int | None) -> Traced:
+class TraceOptions(NamedTuple):
+    """How a function is traced. With `min_rows`, it is a study that gets an outline, and whose smallest table has
+    `study_rows` rows."""
+
+    places: int | None = None
+    style: str = "numpy"
+    min_rows: int = 0
+    study_rows: int = 0
+
+
+def trace(
+    function: Callable[..., Any], given: Sequence[Any], named: Mapping[str, Any], options: TraceOptions
+) -> Traced:
     """Trace a call of `function`. Raises a UserError that names the line of the function or the cell of the data."""
     signature, title = inspect.signature(function), getattr(function, "__name__", "program")
     try:
@@ -117,13 +136,14 @@ def trace(function: Callable[..., Any], given: Sequence[Any], named: Mapping[str
         raise WrongArguments(str(error), field=title, fix=f"call {title}({', '.join(signature.parameters)})") from None
     call.apply_defaults()
     for name, value in call.arguments.items():
-        call.arguments[name] = _read(value, name, places)
-    least = USUAL_PLACES if places is None else places
+        call.arguments[name] = _read(value, name, options)
     try:
-        traced = aligned(tables_in(call.arguments), lambda: _trace_until_fit(function, call, least))
-    except (BadPlan, NotOnShares, SecretInPython, AttributeError, ValueError) as error:
+        traced = aligned(tables_in(call.arguments), lambda: _trace_until_fit(function, call, options))
+    except (BadPlan, NotOnShares, SecretInPython, AttributeError, ValueError, TypeError) as error:
         # The real error may be the cause: numpy wraps some errors, and `hasattr` needs an AttributeError.
         refusal = error.__cause__ if isinstance(error, AttributeError | ValueError) else error
+        if options.style == "pandas" and isinstance(error, TypeError) and _is_from_pandas(error):
+            refusal = refusals.from_pandas()
         if not isinstance(refusal, BadPlan | NotOnShares | SecretInPython):
             raise
         refusal.message = f"{refusal.field}: {refusal.message}" if refusal.field else refusal.message
@@ -168,17 +188,30 @@ def _line_of(error: BaseException) -> str:
     return lines[-1] if lines else ""
 
 
+def _is_from_pandas(error: BaseException) -> bool:
+    *_, (frame, _) = traceback.walk_tb(error.__traceback__)
+    return str(frame.f_globals.get("__name__")).startswith("pandas.")
+
+
 @dataclass(frozen=True)
 class _TruthValues:
     column: Column
 
 
-def _read(argument: Any, name: str, places: int | None) -> Any:
+@dataclass(frozen=True)
+class _SeriesArgument:
+    table: DataTable
+
+
+def _read(argument: Any, name: str, options: TraceOptions) -> Any:
     """Validate an argument, and convert its arrays to secret columns or tables, also inside lists and dicts."""
+    places = options.places
 
     def read(value: Any) -> Any:
         if isinstance(value, np.generic) or not hasattr(value, "__array__"):
             return value
+        if options.style == "pandas" and hasattr(value, "to_frame"):
+            return _SeriesArgument(read(value.to_frame(str(value.name or name))))
         if hasattr(value, "columns") or getattr(getattr(value, "dtype", None), "names", None):
             return table(value, places=_places_of(value, places))
         column = column_of(value, name)
@@ -208,10 +241,14 @@ def _places_of(frame: Any, places: int | None) -> dict[str, int]:
     return {name: places for name, cells in floats.items() if (cells.round(FOUND_PLACES_MAX) != cells).any()}
 
 
-def _stand_in(value: Any) -> Any:
+def _stand_in(value: Any, style: str) -> Any:
     match value:
         case DataTable():
-            return SecretTable(value)
+            return open_frame(TableSource(value)) if style == "pandas" else SecretTable(value)
+        case ColumnSource():
+            return open_frame(value)
+        case _SeriesArgument():
+            return open_frame(TableSource(value.table))[next(iter(value.table))]
         case _TruthValues():
             return shared(value.column).astype(bool)
         case PublicValue():
@@ -219,26 +256,33 @@ def _stand_in(value: Any) -> Any:
     return shared(value)
 
 
-def _trace_until_fit(function: Callable[..., Any], call: inspect.BoundArguments, places: int) -> Traced:
+def _trace_until_fit(function: Callable[..., Any], call: inspect.BoundArguments, options: TraceOptions) -> Traced:
     """Trace with exact arithmetic, and after each overflow again with coarser rounding."""
+    places = USUAL_PLACES if options.places is None else options.places
     *finer, coarsest = None, *(bits_for(places) + extra for extra in EXTRA_BITS)
     for fraction_bits in finer:
         try:
-            return _trace_once(function, call, fraction_bits)
+            return _trace_once(function, call, options, fraction_bits)
         except CouldOverflow:
             continue
-    return _trace_once(function, call, coarsest)
+    return _trace_once(function, call, options, coarsest)
 
 
-def _trace_once(function: Callable[..., Any], call: inspect.BoundArguments, fraction_bits: int | None) -> Traced:
-    tracing = Tracing(Recording(fraction_bits))
+def _trace_once(
+    function: Callable[..., Any], call: inspect.BoundArguments, options: TraceOptions, fraction_bits: int | None
+) -> Traced:
+    tracing = Tracing(Recording(fraction_bits), promote, options.study_rows)
     before = TRACING.set(tracing)
     try:
-        result = mapped(function(*mapped(call.args, _stand_in), **mapped(call.kwargs, _stand_in)), shared)
+        arguments, keywords = mapped((call.args, call.kwargs), lambda value: _stand_in(value, options.style))
+        result = mapped(function(*arguments, **keywords), shared)
     finally:
         TRACING.reset(before)
     outputs, finish = _build_finish(tracing, result)
     plan, arrays = tracing.recording.plan(outputs)
+    outline = None
+    if options.min_rows:
+        outline, arrays = tracing.recording.outline(outputs, options.min_rows)
     try:
         encode(plan)
     except MalformedBytes as error:
@@ -247,12 +291,18 @@ def _trace_once(function: Callable[..., Any], call: inspect.BoundArguments, frac
             limit=error.limit,
             fix="pass the largest as a secret",
         ) from None
-    return Traced(plan, arrays, finish, fraction_bits is None, tuple(tracing.warnings))
+    return Traced(plan, arrays, finish, fraction_bits is None, tuple(tracing.warnings), outline)
+
+
+def _list_values(nested: Any) -> list[Scaled | ClientStep]:
+    found: list[Scaled | ClientStep] = []
+    mapped(nested, lambda x: found.append(x.value) if isinstance(x, Secret | ClientObject) else None)
+    return found
 
 
 def _build_finish(tracing: Tracing, result: Any) -> tuple[list[int], bytes]:
     """Return the gates that are revealed to the client, and the serialized steps that the client then computes."""
-    needed = dict.fromkeys(x.value for x in secrets_in(result))
+    needed = dict.fromkeys(_list_values(result))
     if not needed:
         fix = "return a value, and pass the data as qs.table(...), qs.secret(...) or a numpy array: a list is public"
         raise BadPlan(
@@ -260,19 +310,22 @@ def _build_finish(tracing: Tracing, result: Any) -> tuple[list[int], bytes]:
             "shares",
             fix=fix,
         )
-    for step in reversed(tracing.client_steps):
+    needed |= dict.fromkeys(tracing.checks.values())
+    client_steps = [*tracing.checks.values(), *tracing.client_steps]
+    for step in reversed(client_steps):
         if step in needed:
-            needed |= dict.fromkeys(x.value for x in secrets_in(step.arguments))
+            needed |= dict.fromkeys(_list_values(step.arguments))
     opened = [value for value in needed if isinstance(value, Scaled)]
-    steps = [step for step in tracing.client_steps if step in needed]
+    steps = [step for step in client_steps if step in needed]
     order: list[Scaled | ClientStep] = [*opened, *steps]
     numbers = {value: Earlier(number) for number, value in enumerate(order)}
     outputs = {at: number for number, at in enumerate(dict.fromkeys(value.at for value in opened))}
 
     def named(value: Any) -> Any:
-        return mapped(value, lambda x: numbers[x.value] if isinstance(x, Secret) else x)
+        return mapped(value, lambda x: numbers[x.value] if isinstance(x, Secret | ClientObject) else x)
 
-    values: list[tuple[Any, ...]] = [(value.kind, "output", outputs[value.at], value.unit) for value in opened]
+    reading = "suppressible" if tracing.study_rows else "output"
+    values: list[tuple[Any, ...]] = [(value.kind, reading, outputs[value.at], value.unit) for value in opened]
     values += [(step.kind, step.name, named(step.arguments), step.keywords) for step in steps]
     try:
         return list(outputs), packed(values, named(result))

@@ -1,0 +1,220 @@
+"""The named analyses: regressions, survival curves and the log-rank test. Each runs within the program's one job.
+
+Rows with a missing cell in a column that the analysis uses are left out, as in statsmodels' formulas and in R.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from fractions import Fraction
+from typing import Any
+
+from quorate.errors import NotOnShares
+from quorate.model.shares.study_outline import ATTRIBUTES_MAX
+from quorate.products.shares.client.frames.frame import SecretFrame
+from quorate.products.shares.client.frames.statistics import as_mask, group_rows, require_numbers
+from quorate.products.shares.client.frames.summary import record_step
+from quorate.products.shares.client.routines.catalogue import ITERATIONS_MAX, call_routine
+from quorate.products.shares.client.routines.newton import fit_into_unit
+from quorate.products.shares.client.sessions.postprocessing import fraction_of
+from quorate.products.shares.client.tracing.arithmetic import coarse
+from quorate.products.shares.client.tracing.recorder import Scaled
+from quorate.products.shares.client.tracing.row_functions import to_binary_point
+from quorate.products.shares.client.tracing.secret import Secret
+
+INTERCEPT = "Intercept"
+COVARIATES_MAX = 32
+
+
+class _Data:
+    """The complete rows of the columns that an analysis uses."""
+
+    def __init__(self, table: Any, names: Sequence[str | None], level: float = 0.5) -> None:
+        _require(isinstance(table, SecretFrame), "a named analysis needs a secret table", 'use style="pandas"')
+        _require(0 < level < 1, f"the level {level} is not between 0 and 1", "pass a level such as 0.95")
+        used = [name for name in names if name is not None]
+        self.frame = table[used].dropna()
+        first = self.frame[used[0]].cells.values
+        self.tracing = first.tracing
+        self.keep: Scaled = as_mask(self.frame.rows.keep, first).value
+
+    def read(self, name: str) -> Scaled:
+        value = require_numbers(self.frame[name].cells, name).value
+        assert isinstance(value, Scaled)
+        return coarse(value)
+
+    def read_counts(self, name: str, high: float, what: str) -> Scaled:
+        x = self.read(name)
+        is_valid = x.unit == 1 and x.gate.low >= 0 and x.gate.high <= high
+        _require(is_valid, f"the range of {name} must have only {what}", "declare that range, or compute such a column")
+        return x
+
+    def read_covariates(self, names: Sequence[str]) -> dict[str, Scaled]:
+        """Return the covariates by their labels. Each category but the first of a column of text becomes one."""
+        found: dict[str, Any] = {}
+        for name in names:
+            column = self.frame[name]
+            found |= {f"{name}[{one}]": (column == one).cells.values.value for one in column.cells.categories[1:]}
+            found |= {} if column.cells.categories else {name: self.read(name)}
+        message = f"a regression cannot have {len(found)} covariates"
+        _require(0 < len(found) <= COVARIATES_MAX, message, f"use 1 to {COVARIATES_MAX}")
+        return found
+
+    def open(self, values: Sequence[Scaled]) -> list[Secret]:
+        return [Secret(self.tracing, value, False) for value in values]
+
+    def tabulate_fit(
+        self, found: Sequence[Scaled], covariates: dict[str, Scaled], names: list[str], level: float
+    ) -> Any:
+        placings = []
+        for x in covariates.values():
+            low, bits = fit_into_unit(x.gate.low, x.gate.high)
+            placings.append((float(low * x.unit), float(2**bits * x.unit)))
+        return record_step("fit table", self.open(found), placings, names, level, gap=True)
+
+
+def _require(holds: bool, message: str, fix: str) -> None:
+    if not holds:
+        raise NotOnShares(message, fix=fix)
+
+
+def _list_names(covariates: str | Sequence[str], iterations: int) -> list[str]:
+    is_valid = isinstance(iterations, int) and 1 <= iterations <= ITERATIONS_MAX
+    _require(is_valid, f"a fit cannot have {iterations} iterations", f"pass 1 to {ITERATIONS_MAX}")
+    return [covariates] if isinstance(covariates, str) else list(covariates)
+
+
+def glm(
+    table: Any,
+    outcome: str,
+    covariates: Sequence[str],
+    *,
+    family: str = "gaussian",
+    offset: str | None = None,
+    level: float = 0.95,
+    iterations: int = 9,
+) -> Any:
+    """Fit a linear, logistic or Poisson regression with an intercept. A fit that has not converged is an error.
+
+    Args:
+        table: A table in a program with `style="pandas"`.
+        outcome: The name of the column to explain.
+        covariates: The names of the explaining columns. For a column of text, the first category is the reference.
+        family: "gaussian" for least squares, "binomial" for an outcome of 0 and 1, or "poisson" for counts.
+        offset: For "poisson", the name of a column that is added to the linear score, such as the log of an exposure.
+        level: The confidence level of the intervals.
+        iterations: The number of steps of Newton's method. All are computed and paid for.
+
+    Returns:
+        A DataFrame with a row for each coefficient, and the columns coef, std_err, statistic, p_value, low and high.
+
+    Example:
+        qs.glm(patients, "died", ["age", "doses"], family="binomial")
+    """
+    families = ("gaussian", "binomial", "poisson")
+    _require(family in families, f"there is no family {family!r}", f"use one of {', '.join(families)}")
+    _require(offset is None or family == "poisson", "only the family poisson has an offset", "omit the offset")
+    names = _list_names(covariates, iterations)
+    data = _Data(table, [outcome, *names, offset], level)
+    columns = data.read_covariates(names)
+    labels = [INTERCEPT, *columns]
+    if family == "gaussian":
+        values = [*columns.values(), data.read(outcome)]
+        (sums,) = call_routine("linear", [data.keep, *values])
+        units = [Fraction(1), *(x.unit for x in values)]
+        return record_step("linear table", *data.open([sums.read_as("i")]), units, labels, level, gap=True)
+    if family == "binomial":
+        routine = "logistic"
+        operands = [data.read_counts(outcome, 1, "0 and 1")]
+    else:
+        routine = "poisson"
+        shift = data.keep.after("multiply", data.keep.constant(0)) if offset is None else data.read(offset)
+        operands = [data.read_counts(outcome, 1 << 20, "integers from 0 to a million"), to_binary_point(shift)]
+    found = call_routine(routine, [data.keep, *operands, *columns.values()], [iterations])
+    return data.tabulate_fit(found, columns, labels, level)
+
+
+def cox(
+    table: Any,
+    time: str,
+    event: str,
+    covariates: Sequence[str],
+    *,
+    ties: str = "efron",
+    level: float = 0.95,
+    iterations: int = 7,
+) -> Any:
+    """Fit a Cox regression. A fit that has not converged is an error.
+
+    Args:
+        table: A table in a program with `style="pandas"`.
+        time: The name of the column with the time of the event or of censoring.
+        event: The name of the column that is 1 for an event, and 0 for censoring.
+        covariates: The names of the explaining columns. For a column of text, the first category is the reference.
+        ties: "efron", as in R and lifelines, or "breslow", as in statsmodels.
+        level: The confidence level of the intervals.
+        iterations: The number of steps of Newton's method. All are computed and paid for.
+
+    Returns:
+        A DataFrame like that of `glm`. The coefficients are the logarithms of the hazard ratios.
+    """
+    _require(ties in ("efron", "breslow"), f"there is no method {ties!r} for ties", "use efron or breslow")
+    names = _list_names(covariates, iterations)
+    data = _Data(table, [time, event, *names], level)
+    columns = data.read_covariates(names)
+    operands = [data.keep, data.read(time), data.read_counts(event, 1, "0 and 1"), *columns.values()]
+    found = call_routine("cox", operands, [iterations, ties == "efron"])
+    return data.tabulate_fit(found, columns, list(columns), level)
+
+
+def kaplan_meier(
+    table: Any, time: str, event: str, *, at: Sequence[float], by: str | None = None, level: float = 0.95
+) -> Any:
+    """Estimate the survival at the given times. All events count at their exact times, but those stay secret.
+
+    Args:
+        table: A table in a program with `style="pandas"`.
+        time: The name of the column with the time of the event or of censoring.
+        event: The name of the column that is 1 for an event, and 0 for censoring.
+        at: The times at which to report the curve.
+        by: The name of a column of groups, each of which gets its own curve.
+        level: The confidence level of the intervals, which use Greenwood's variance and the log-minus-log scale.
+
+    Returns:
+        A DataFrame with a row for each group and time, and the columns survival, std_err, low and high.
+    """
+    times = [fraction_of(one) for one in at]
+    _require(0 < len(times) <= ATTRIBUTES_MAX, f"a curve cannot have {len(times)} times", f"pass 1 to {ATTRIBUTES_MAX}")
+    data = _Data(table, [time, event, by], level)
+    clock = data.read(time)
+    masks = data.keep.after("reshape", attributes=[*data.keep.shape, 1])
+    sizes = None
+    if by is not None:
+        groups = group_rows({by: data.frame[by].cells}, data.frame.rows)
+        assert isinstance(groups.masks.value, Scaled)
+        masks = groups.masks.value
+        counts = [1] * len(groups.labels) if data.tracing.study_rows else groups.masks.sum(0)
+        sizes = record_step("series", counts, groups.labels, groups.names, None)
+    limits = [min(max(math.floor(one / clock.unit), clock.gate.low - 1), clock.gate.high) for one in times]
+    found = call_routine("kaplan_meier", [masks, clock, data.read_counts(event, 1, "0 and 1")], limits)
+    return record_step("survival table", data.open(found[:3]), list(at), sizes, level, gap=True)
+
+
+def logrank(table: Any, time: str, event: str, by: str) -> Any:
+    """Test whether the survival differs between groups.
+
+    Args:
+        table: A table in a program with `style="pandas"`.
+        time: The name of the column with the time of the event or of censoring.
+        event: The name of the column that is 1 for an event, and 0 for censoring.
+        by: The name of the column of groups.
+
+    Returns:
+        A Series with the chi-square statistic, its degrees of freedom (df) and the p_value.
+    """
+    data = _Data(table, [time, event, by])
+    masks = group_rows({by: data.frame[by].cells}, data.frame.rows).masks.value
+    assert isinstance(masks, Scaled)
+    found = call_routine("logrank", [masks, data.read(time), data.read_counts(event, 1, "0 and 1")])
+    return record_step("logrank table", *data.open(found), gap=True)

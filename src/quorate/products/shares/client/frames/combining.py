@@ -1,0 +1,106 @@
+"""Combines secret tables: by a join on a key, or by putting their rows below each other."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from functools import partial
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from quorate.errors import NotOnShares
+from quorate.products.shares.client.frames.sources import Cells, LazyColumn, Rows, both
+from quorate.products.shares.client.frames.statistics import as_mask
+from quorate.products.shares.client.routines.catalogue import call_routine
+from quorate.products.shares.client.tracing.secret import Secret
+
+
+class Side(NamedTuple):
+    """One table of a join, with the name and the column of its key."""
+
+    columns: Mapping[str, LazyColumn]
+    rows: Rows
+    key_name: str
+    key: LazyColumn
+
+
+def _read_keys(left: Side, right: Side) -> list[Any]:
+    keys = []
+    for side in (left, right):
+        cells = side.key.read_key() if side.key.read_key else None
+        if cells is None or cells.presence is not None:
+            message = f"the key {side.key_name} must be an unchanged column of a table, without missing cells"
+            raise NotOnShares(message, fix="prepare the key before you share the table")
+        keys.append(cells)
+    values: list[Any] = [cells.values.value for cells in keys]
+    if len({(cells.is_identifier, cells.categories, x.unit) for cells, x in zip(keys, values, strict=True)}) > 1:
+        message = "the two keys are not of one kind, with the same categories and decimal places"
+        raise NotOnShares(message, fix="give both as text, or both as integers")
+    return values
+
+
+def merge(left: Side, right: Side, suffixes: Sequence[str], *, is_left: bool) -> tuple[dict[str, LazyColumn], Rows]:
+    """Return the columns and the rows of a join. It has the left rows, with a filter for the matches."""
+    keys = _read_keys(left, right)
+    assert left.key.read_key is not None
+    tracing = left.key.read_key().values.tracing
+    has_duplicates, has_match = call_routine("join", keys)
+    message = f"two rows of one table have the same {left.key_name}, so the tables were not joined"
+    tracing.require_none(has_duplicates, message, "keep one row for each key, also among the tables of qs.concat")
+
+    def move(x: Any) -> Any:
+        # The recording shares the steps of the sort among all these calls.
+        return Secret(tracing, call_routine("join", [*keys, x.value])[2].read_as(x.value.kind, x.value.unit), True)
+
+    def move_mask(x: Secret | None) -> Secret | None:
+        return None if x is None else move(x)
+
+    is_found = both(Secret(tracing, has_match.read_as("b", 1), True), move_mask(right.rows.keep))
+
+    def read_right(column: LazyColumn) -> Cells:
+        cells = column.read()
+        presence = both(move_mask(cells.presence), is_found if is_left else None)
+        return cells._replace(values=move(cells.values), presence=presence)
+
+    names = [name for name in right.columns if not name == right.key_name == left.key_name]
+    columns = {name + suffixes[0] * (name in names): column for name, column in left.columns.items()}
+    for name in names:
+        columns[name + suffixes[1] * (name in left.columns)] = LazyColumn(partial(read_right, right.columns[name]))
+    return columns, Rows(left.rows.origin, left.rows.count, both(left.rows.keep, None if is_left else is_found))
+
+
+def stack(tables: Sequence[Mapping[str, LazyColumn]], rows: Sequence[Rows]) -> tuple[dict[str, LazyColumn], Rows]:
+    """Return the columns and the rows of tables that have the same column names, below each other."""
+
+    def read(name: str, readers: Sequence[Any]) -> Cells:
+        parts: list[Cells] = [reader() for reader in readers]
+        if len({(bool(part.categories), part.is_identifier) for part in parts}) > 1:
+            raise NotOnShares(f"the column {name} has text in only some of the tables", fix="give it one kind in all")
+        categories = tuple(dict.fromkeys(label for part in parts for label in part.categories))
+        values = np.concatenate([_recode(part, categories) for part in parts])
+        presence = None
+        if any(part.presence is not None for part in parts):
+            presence = np.concatenate([as_mask(part.presence, part.values) for part in parts])
+        return Cells(values, presence, categories, parts[0].is_identifier)
+
+    columns = {}
+    for name in tables[0]:
+        key_readers = [table[name].read_key for table in tables]
+        read_key = partial(read, name, key_readers) if all(key_readers) else None
+        columns[name] = LazyColumn(partial(read, name, [table[name].read for table in tables]), read_key)
+    keep = None
+    if any(part.keep is not None for part in rows):
+        firsts = (next(iter(table.values())).inspect().values for table in tables)
+        keep = np.concatenate([as_mask(part.keep, first) for part, first in zip(rows, firsts, strict=True)])
+    return columns, Rows(object(), sum(part.count for part in rows), keep)
+
+
+def _recode(cells: Cells, categories: tuple[Any, ...]) -> Any:
+    """Return the values as indexes into `categories`, which include those of the column."""
+    codes = [categories.index(label) for label in cells.categories]
+    x = Secret(cells.values.tracing, cells.values.value, True)
+    if codes == list(range(len(codes))):
+        return x
+    if len(codes) == 1:
+        return x + codes[0]
+    return np.clip(sum((x == own) * code for own, code in enumerate(codes)), 0, len(categories) - 1)

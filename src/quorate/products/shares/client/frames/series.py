@@ -1,0 +1,376 @@
+"""A secret column with the meaning of a Series of pandas."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from itertools import pairwise
+from typing import Any
+
+import numpy as np
+
+from quorate.errors import NotOnShares
+from quorate.products.shares.client.frames import statistics
+from quorate.products.shares.client.frames.refusals import WithoutRows, checks_options, unavailable
+from quorate.products.shares.client.frames.sources import Cells, Rows, both
+from quorate.products.shares.client.frames.statistics import Sample, as_mask, group_rows, require_numbers
+from quorate.products.shares.client.frames.summary import Summary, record_step
+from quorate.products.shares.client.routines.catalogue import call_routine
+from quorate.products.shares.client.tracing.arithmetic import coarse
+from quorate.products.shares.client.tracing.secret import LikePandas, Secret, apply
+
+OPERATORS = {
+    "add": "add",
+    "sub": "subtract",
+    "mul": "multiply",
+    "truediv": "divide",
+    "floordiv": "floor_divide",
+    "mod": "remainder",
+    "pow": "power",
+    "and": "bitwise_and",
+    "or": "bitwise_or",
+    "xor": "bitwise_xor",
+}
+COMPARISONS = {
+    "lt": "less",
+    "le": "less_equal",
+    "gt": "greater",
+    "ge": "greater_equal",
+    "eq": "equal",
+    "ne": "not_equal",
+}
+_SKIP_MISSING = {"sum": {}, "mean": {}, "min": {}, "max": {}, "std": {"ddof": 0}, "var": {"ddof": 0}}
+"""The functions of numpy that call the method of a Series, with the options that they pass."""
+
+
+def combine(name: str, *operands: Any) -> SecretSeries:
+    """Apply a numpy function to each row. A missing operand gives a missing result, or False for a comparison."""
+    columns = [x for x in operands if isinstance(x, SecretSeries)]
+    first = columns[0]
+    presence = None
+    for column in columns:
+        first.rows.require_covered_by(column.rows)
+        column.rows.require_covered_by(first.rows)
+        presence = both(presence, column.cells.presence)
+    values = first.tracing.promote(apply(name, *(_read_operand(x, name) for x in operands)))
+    if values.shape != (first.rows.count,):
+        raise NotOnShares("the operands do not have one value for each row", fix="combine a column with columns")
+    if presence is not None and name in COMPARISONS.values():
+        values = values | ~presence if name == "not_equal" else values & presence
+        presence = None
+    label = first.name if all(column.name == first.name for column in columns) else None
+    return SecretSeries(Cells(values, presence), first.rows, label)
+
+
+def _read_operand(x: Any, name: str) -> Any:
+    if isinstance(x, SecretSeries):
+        if x.cells.categories and name in ("equal", "not_equal"):
+            return Secret(x.tracing, x.cells.values.value, True, x.cells.categories)
+        return require_numbers(x.cells, x.name)
+    if isinstance(x, LikePandas):
+        fix = "use a summary of one column, such as t['age'].mean()"
+        raise NotOnShares("a column can be combined only with columns and numbers", fix=fix)
+    return x
+
+
+def choose(condition: SecretSeries, if_true: Any, if_false: Any) -> SecretSeries:
+    """Return np.where of columns or numbers. A cell is missing only if the chosen one is, or if it is NaN."""
+    values = []
+    presences = []
+    for x in (if_true, if_false):
+        is_missing = x is None or (isinstance(x, float) and np.isnan(x))
+        if isinstance(x, SecretSeries):
+            condition.rows.require_covered_by(x.rows)
+        values.append(None if is_missing else _read_operand(x, "where"))
+        presence = x.cells.presence if isinstance(x, SecretSeries) else None
+        presences.append(not is_missing if presence is None else presence)
+    mask = condition.as_mask()
+    if any(value is None for value in values):
+        chosen = next(value for value in values if value is not None)
+        chosen = chosen if isinstance(chosen, Secret) and chosen.shape else mask * 0 + chosen
+    else:
+        chosen = apply("where", mask, *values)
+    is_complete = all(one is True for one in presences)
+    cells = Cells(condition.tracing.promote(chosen), None if is_complete else apply("where", mask, *presences))
+    return SecretSeries(cells, condition.rows, None)
+
+
+def _make_statistic(name: str) -> Callable[..., Any]:
+    def compute(self: SecretSeries) -> Any:
+        return self.sample.compute(name)
+
+    def compute_spread(self: SecretSeries, *, ddof: int = 1) -> Any:
+        return self.sample.compute(name, ddof=ddof)
+
+    method = compute_spread if name in ("var", "std", "sem") else compute
+    method.__name__ = name
+    return checks_options(method)
+
+
+class SecretSeries(WithoutRows):
+    """A column of a secret table. Its summaries are secrets, or a Summary if they have labels."""
+
+    def __init__(self, cells: Cells, rows: Rows, name: Any) -> None:
+        self.cells = cells
+        self.rows = rows
+        self.name = name
+        self.tracing = cells.values.tracing
+
+    count, sum, mean, median = map(_make_statistic, ("count", "sum", "mean", "median"))
+    var, std, sem, min, max = map(_make_statistic, ("var", "std", "sem", "min", "max"))
+    __iter__ = __contains__ = WithoutRows._refuse
+
+    @property
+    def sample(self) -> Sample:
+        return Sample(self.cells, self.rows, self.name)
+
+    @property
+    def size(self) -> Any:
+        return self.sample.compute("size")
+
+    @property
+    def shape(self) -> tuple[Any]:
+        return (self.size,)
+
+    @property
+    def values(self) -> Secret:
+        return self.as_array()
+
+    def as_array(self) -> Secret:
+        if self.rows.keep is not None or self.cells.presence is not None or self.cells.is_identifier:
+            message = "a column with a filter, missing cells or identifiers cannot become an array"
+            raise NotOnShares(message, fix="use the methods of the column, such as mean() or quantile()")
+        return Secret(self.tracing, self.cells.values.value, True, self.cells.categories)
+
+    to_numpy = as_array
+
+    def as_mask(self) -> Secret:
+        x = self.cells.values
+        if self.cells.categories or self.cells.presence is not None or x.dtype.kind == "f" or x.low < 0 or x.high > 1:
+            raise NotOnShares("a mask must be True or False in every row", fix="write a comparison, such as x == 1")
+        return x.astype(bool)  # type: ignore[no-any-return]
+
+    def __len__(self) -> int:
+        return count_public_rows(self.rows)
+
+    def __getitem__(self, mask: Any) -> SecretSeries:
+        return SecretSeries(self.cells, filter_rows(self.rows, mask), self.name)
+
+    def __setitem__(self, key: Any, value: Any) -> None:
+        raise NotOnShares("a secret column cannot be changed in place", fix="use x = x.mask(condition, value)")
+
+    def __array_ufunc__(self, ufunc: Any, method: str, *operands: Any, **keywords: Any) -> Any:
+        if method != "__call__" or keywords:
+            raise unavailable(f"{ufunc.__name__} with these arguments")
+        if ufunc is np.matmul:
+            return apply("matmul", *operands)
+        return self.isna() if ufunc is np.isnan else combine(ufunc.__name__, *operands)
+
+    def __array_function__(self, function: Any, types: Any, arguments: Any, keywords: Any) -> Any:
+        name = function.__name__
+        if name == "where" and len(arguments) == 3 and isinstance(arguments[0], SecretSeries):
+            return choose(*arguments)
+        if name in (*_SKIP_MISSING, "clip") and arguments[0] is self:
+            return getattr(self, name)(*arguments[1:], **_SKIP_MISSING.get(name, {}) | keywords)
+        return apply(name, *arguments, **keywords)
+
+    def __matmul__(self, other: Any) -> Any:
+        return apply("matmul", self, other)
+
+    def __rmatmul__(self, other: Any) -> Any:
+        return apply("matmul", other, self)
+
+    def __neg__(self) -> SecretSeries:
+        return combine("negative", self)
+
+    def __invert__(self) -> SecretSeries:
+        return combine("invert", self)
+
+    def __abs__(self) -> SecretSeries:
+        return combine("absolute", self)
+
+    abs = __abs__
+
+    def _with(self, values: Any, presence: Secret | None, categories: tuple[Any, ...] = ()) -> SecretSeries:
+        return SecretSeries(Cells(self.tracing.promote(values), presence, categories), self.rows, self.name)
+
+    def copy(self) -> SecretSeries:
+        return self
+
+    def rename(self, name: str) -> SecretSeries:
+        return SecretSeries(self.cells, self.rows, name)
+
+    @checks_options
+    def astype(self, dtype: Any) -> SecretSeries:
+        if self.cells.presence is not None and dtype not in (float, "float", "float64"):
+            raise NotOnShares("a column with missing cells can become only float", fix="use dropna or fillna first")
+        if dtype not in (int, float, bool, "int", "int64", "float", "float64", "bool"):
+            raise unavailable(f"the type {dtype}")
+        return self._with(require_numbers(self.cells, self.name).astype(dtype), self.cells.presence)
+
+    @checks_options
+    def clip(self, lower: Any = None, upper: Any = None) -> SecretSeries:
+        if isinstance(lower, LikePandas) or isinstance(upper, LikePandas):
+            raise NotOnShares("the limits of clip must be numbers", fix="use np.minimum or np.maximum")
+        return self._with(np.clip(require_numbers(self.cells, self.name), lower, upper), self.cells.presence)
+
+    @checks_options
+    def between(self, left: Any, right: Any, inclusive: str = "both") -> SecretSeries:
+        if inclusive not in ("both", "neither", "left", "right"):
+            raise unavailable(f"inclusive={inclusive!r}")
+        is_above = combine("greater_equal" if inclusive in ("both", "left") else "greater", self, left)
+        is_below = combine("less_equal" if inclusive in ("both", "right") else "less", self, right)
+        return combine("bitwise_and", is_above, is_below)
+
+    def isin(self, values: Sequence[Any]) -> SecretSeries:
+        found = [combine("equal", self, value) for value in values]
+        if not found:
+            raise NotOnShares("isin needs at least one value", fix="list the values")
+        while found[1:]:
+            found.append(combine("bitwise_or", found.pop(0), found.pop(0)))
+        return found[0]
+
+    def notna(self) -> SecretSeries:
+        return self._with(as_mask(self.cells.presence, self.cells.values), None)
+
+    def isna(self) -> SecretSeries:
+        return ~self.notna()
+
+    isnull, notnull = isna, notna
+
+    @checks_options
+    def dropna(self) -> SecretSeries:
+        return SecretSeries(self.cells._replace(presence=None), self.rows.filter(self.cells.presence), self.name)
+
+    @checks_options
+    def fillna(self, value: Any) -> SecretSeries:
+        if self.cells.presence is None:
+            return self
+        return choose(self.notna(), self._with(require_numbers(self.cells, self.name), None), value).rename(self.name)
+
+    @checks_options
+    def where(self, cond: SecretSeries, other: Any = None) -> SecretSeries:
+        return choose(self._with(read_mask(self.rows, cond), None), self, other).rename(self.name)
+
+    @checks_options
+    def mask(self, cond: SecretSeries, other: Any = None) -> SecretSeries:
+        return choose(self._with(read_mask(self.rows, cond), None), other, self).rename(self.name)
+
+    def map(self, numbers: Any) -> SecretSeries:
+        """Replace each value by its number in a dict. The others become missing."""
+        if not isinstance(numbers, Mapping) or not numbers or any(isinstance(x, str) for x in numbers.values()):
+            raise unavailable("map")
+        masks = [combine("equal", self, value).cells.values for value in numbers]
+        values = [mask * number for mask, number in zip(masks, numbers.values(), strict=True)]
+        covers_all = bool(self.cells.categories) and numbers.keys() >= set(self.cells.categories)
+        presence = self.cells.presence if covers_all else self.isin(list(numbers)).cells.values
+        low, high = np.min([*numbers.values()]), np.max([*numbers.values()])
+        return self._with(np.clip(np.stack(values, 1).sum(1), low, high), presence)
+
+    @checks_options
+    def rank(self) -> SecretSeries:
+        x: Any = require_numbers(self.cells, self.name)
+        keep = as_mask(both(self.rows.keep, self.cells.presence), x)
+        (ranks,) = call_routine("ranks", [keep.value, coarse(x.value)])
+        return self._with(Secret(self.tracing, ranks, True), self.cells.presence)
+
+    @checks_options
+    def quantile(self, q: Any = 0.5) -> Any:
+        if not np.ndim(q):
+            return self.sample.compute("quantile", q=q)
+        levels = [float(level) for level in q]
+        return record_step("series", self.sample.find_quantiles(levels), levels, [None], self.name)
+
+    @checks_options
+    def agg(self, func: Any) -> Any:
+        if not isinstance(func, list):
+            return self.sample.compute(func)
+        return record_step("series", [self.sample.compute(name) for name in func], func, [None], self.name)
+
+    aggregate = agg
+
+    @checks_options
+    def describe(self) -> Any:
+        found = self.sample.describe()
+        return record_step("series", list(found.values()), list(found), [None], self.name)
+
+    @checks_options
+    def value_counts(self, normalize: bool = False, sort: bool = True, ascending: bool = False) -> Summary:
+        groups = group_rows({self.name: self.cells}, self.rows)
+        counts = groups.masks.sum(0)
+        found = groups.label(counts / self.count(), "proportion") if normalize else groups.label(counts, "count")
+        return found.sort_values(ascending=ascending, kind="stable") if sort else found  # type: ignore[no-any-return]
+
+    @checks_options
+    def cov(self, other: SecretSeries) -> Any:
+        return self._relate(other, is_correlation=False)
+
+    @checks_options
+    def corr(self, other: SecretSeries, method: str = "pearson") -> Any:
+        if method == "spearman":
+            has_both = self.notna() & other.notna()  # type: ignore[operator]
+            return self.where(has_both).rank().corr(other.where(has_both).rank())
+        if method != "pearson":
+            raise unavailable(f"the method {method}")
+        return self._relate(other, is_correlation=True)
+
+    def _relate(self, other: SecretSeries, *, is_correlation: bool) -> Any:
+        self.rows.require_covered_by(other.rows)
+        rows = self.rows.filter(both(self.cells.presence, other.cells.presence))
+        columns = {(at, x.name): x.cells._replace(presence=None) for at, x in enumerate((self, other))}
+        return statistics.compute_covariances(columns, rows, is_correlation=is_correlation)[0, 1]
+
+
+def _add_operator(method: str, name: str, *, is_reflected: bool = False) -> None:
+    def operate(self: SecretSeries, other: Any) -> SecretSeries:
+        return combine(name, other, self) if is_reflected else combine(name, self, other)
+
+    setattr(SecretSeries, method, operate)
+
+
+for _method, _name in (OPERATORS | COMPARISONS).items():
+    _add_operator(f"__{_method}__", _name)
+    _add_operator(_method, _name)
+for _method, _name in OPERATORS.items():
+    _add_operator(f"__r{_method}__", _name, is_reflected=True)
+
+
+def count_public_rows(rows: Rows) -> int:
+    if rows.keep is not None:
+        raise NotOnShares("len cannot give the secret number of rows after a filter or merge", fix="use shape[0]")
+    return rows.count
+
+
+def read_mask(rows: Rows, mask: Any) -> Secret:
+    if not isinstance(mask, SecretSeries):
+        raise NotOnShares("rows can be selected only by a condition", fix="write a mask, such as t[t['age'] > 50]")
+    rows.require_covered_by(mask.rows)
+    return mask.as_mask()
+
+
+def filter_rows(rows: Rows, mask: Any) -> Rows:
+    return rows.filter(read_mask(rows, mask))
+
+
+def cut(x: Any, bins: Sequence[float], *, right: bool = True, labels: Sequence[Any] | None = None) -> Any:
+    """Put each value of a secret column into a class, like `pandas.cut`. A value outside all classes becomes missing.
+
+    Args:
+        x: A column of a table in a program with `style="pandas"`.
+        bins: The ascending edges of the classes.
+        right: Whether a class includes its right edge, and not its left one.
+        labels: The name of each class. Default: its interval as text, such as "(18, 40]".
+
+    Example:
+        t.groupby(qs.cut(t["age"], [18, 40, 65, 100]))["cost"].mean()
+    """
+    edges = list(bins) if np.ndim(bins) else []
+    is_valid = edges[1:] and edges == sorted(set(edges)) and (labels is None or len(labels) == len(edges) - 1)
+    if not (isinstance(x, SecretSeries) and is_valid):
+        message = "qs.cut needs a secret column, a list of ascending edges, and one label for each class"
+        raise NotOnShares(message, fix='list the edges, in a program with style="pandas"')
+    values: Any = require_numbers(x.cells, x.name)
+    has_passed = [values > edge if right else values >= edge for edge in edges]
+    codes = sum(has_passed[1:-1], has_passed[0] * 0)
+    names = [f"({low}, {high}]" if right else f"[{low}, {high})" for low, high in pairwise(edges)]
+    presence = both(x.cells.presence, has_passed[0] & ~has_passed[-1])
+    return SecretSeries(Cells(codes, presence, tuple(names if labels is None else labels)), x.rows, x.name)

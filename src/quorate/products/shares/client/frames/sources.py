@@ -1,0 +1,107 @@
+"""Where the columns of a secret table come from, and what a column and a set of rows are while a program is traced."""
+
+from __future__ import annotations
+
+import abc
+import contextlib
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+from quorate.crypto.digests import KEY_BYTES
+from quorate.errors import BadTable, NotOnShares
+from quorate.products.shares.client.tracing.secret import Secret
+from quorate.tables import Column, DataTable
+from quorate.tables.frame_columns import FrameColumn, read_column, read_identifiers
+
+
+class ColumnSource(abc.ABC):
+    """A table whose columns are read only if a program uses them. Sources with one `origin` have the same rows."""
+
+    names: list[str]
+    rows: int
+    origin: object
+
+    @abc.abstractmethod
+    def read(self, name: str) -> FrameColumn:
+        """Return the numbers or the categories of a column."""
+
+    @abc.abstractmethod
+    def read_identifiers(self, name: str) -> Column | None:
+        """Return the digests of a column of text, by which it is joined. Return None for a column of numbers."""
+
+
+class TableSource(ColumnSource):
+    """The table of a single owner."""
+
+    def __init__(self, table: DataTable) -> None:
+        self.names = list(table)
+        self.rows = table.rows
+        self.origin = table
+        self._table = table
+
+    def read(self, name: str) -> FrameColumn:
+        return read_column(self._table, name)
+
+    def read_identifiers(self, name: str) -> Column | None:
+        with contextlib.suppress(BadTable):
+            column = self.read(name)
+            if column.presence is not None or not column.values.categories:
+                return None
+        return read_identifiers(self._table, name, bytes(KEY_BYTES))  # The digests are secret, so they need no salt.
+
+
+class Cells(NamedTuple):
+    """A column. `presence` is False for a missing cell, whose value is then any number of the range. With `categories`,
+    a value is an index into them. `is_identifier` marks digests of text."""
+
+    values: Secret
+    presence: Secret | None = None
+    categories: tuple[Any, ...] = ()
+    is_identifier: bool = False
+
+
+class LazyColumn(NamedTuple):
+    """Reads a column on demand. `read_key` gives it as the key of a join, and exists only for an unchanged column."""
+
+    read: Callable[[], Cells]
+    read_key: Callable[[], Cells] | None = None
+
+    def inspect(self) -> Cells:
+        """Return the cells even if they are identifiers, which cannot be read as values."""
+        try:
+            return self.read()
+        except (BadTable, NotOnShares):
+            if self.read_key is None:
+                raise
+            return self.read_key()
+
+
+@dataclass(frozen=True, eq=False)
+class Rows:
+    """The `count` rows of a table, of which a filter has left those where `keep` is True."""
+
+    origin: object
+    count: int
+    keep: Secret | None = None
+
+    def filter(self, condition: Secret | None) -> Rows:
+        return Rows(self.origin, self.count, both(self.keep, condition))
+
+    def require_covered_by(self, other: Rows) -> None:
+        """Raise NotOnShares unless a column with the `other` rows has a value for each of these."""
+        is_same = other.keep is None or (self.keep is not None and _gate_of(self.keep) == _gate_of(other.keep))
+        if other.origin is not self.origin or not is_same:
+            fix = "take both from the same table after its last filter, or combine the tables with merge"
+            raise NotOnShares("the two columns do not have the same rows", fix=fix)
+
+
+def both(first: Secret | None, second: Secret | None) -> Secret | None:
+    """Return the conjunction of two masks, where None is True for every row."""
+    if first is None or second is None:
+        return second if first is None else first
+    return first if _gate_of(first) == _gate_of(second) else first & second
+
+
+def _gate_of(x: Any) -> int:
+    return int(x.value.at)

@@ -1,0 +1,130 @@
+"""Linear, logistic, Poisson and Cox regression on shares. `keep` is 1 for the rows that count, and 0 for the others.
+
+`sessions/model_tables.py` turns the opened results into coefficients and standard errors.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from fractions import Fraction
+
+import numpy as np
+
+from quorate.products.shares.client.routines import newton
+from quorate.products.shares.client.routines.fixed import Fixed, concatenate, multiply_rounded, stack_columns
+from quorate.products.shares.client.routines.newton import Covariates, Derivatives, Limits, Problem
+from quorate.products.shares.client.routines.nonlinear import EXP_ARGUMENT_MAX, divide, exp, log, reciprocal, sigmoid
+from quorate.products.shares.client.routines.sorted_rows import LaterRows
+
+_COX_SCORE_MAX = 8
+_RISK_MIN = Fraction(1, 256)
+_HAZARD_MAX = 256
+
+
+def sum_cross_products(keep: Fixed, columns: Sequence[Fixed]) -> Fixed:
+    """Return the exact sums of the products of all pairs among a column of ones and the columns."""
+    x = stack_columns([keep, *columns])
+    return (x * keep.as_column()).transpose() @ x
+
+
+def _solve(problem: Problem, covariates: Covariates, keep: Fixed, iterations: int) -> list[Fixed]:
+    """Fit the model, and return what the client needs. The last result is 1 if a value had to be clamped."""
+    coefficients, (gradient, information, limits) = newton.fit(problem, iterations)
+    is_clamped = keep.constant(0).less(limits.count_exceeded(covariates.outliers))
+    return [coefficients, gradient, information, covariates.centres, covariates.scales, is_clamped]
+
+
+def _differentiate(design: Fixed, residuals: Fixed, weights: Fixed, limits: Limits) -> Derivatives:
+    gradient = _multiply_columns(design, residuals)
+    return Derivatives(gradient, _multiply_columns(design, multiply_rounded(design, weights, 16)), limits)
+
+
+def _multiply_columns(x: Fixed, y: Fixed) -> Fixed:
+    return multiply_rounded(x.transpose(), y, 24, is_matmul=True)
+
+
+def fit_logistic(keep: Fixed, outcome: Fixed, columns: Sequence[Fixed], iterations: int) -> list[Fixed]:
+    covariates = newton.standardize(columns, keep)
+    design = concatenate([keep.as_column(), covariates.matrix], 1)
+
+    def differentiate(score: Fixed) -> Derivatives:
+        fitted = sigmoid(score).round(24)
+        return _differentiate(design, outcome.as_column() - fitted, (fitted * (1 - fitted)).round(24), Limits())
+
+    start = keep.constant(np.zeros((design.shape[1], 1), int), newton.COEFFICIENT_POINT)
+    return _solve(Problem(design, differentiate, start, 4 * keep.gate.size, None), covariates, keep, iterations)
+
+
+def fit_poisson(keep: Fixed, outcome: Fixed, offset: Fixed, columns: Sequence[Fixed], iterations: int) -> list[Fixed]:
+    covariates = newton.standardize(columns, keep)
+    design = concatenate([keep.as_column(), covariates.matrix], 1)
+    score_max = min(outcome.gate.high.bit_length() * 7 // 10 + 2, EXP_ARGUMENT_MAX)
+
+    def differentiate(score: Fixed) -> Derivatives:
+        limits = Limits()
+        score = (score + (offset * keep).as_column()).at_least(-EXP_ARGUMENT_MAX)
+        fitted = exp(limits.clamp(score, -EXP_ARGUMENT_MAX, score_max)).round(22)
+        return _differentiate(design, outcome.as_column() - fitted, fitted, limits)
+
+    count = keep.sum().at_least(1)
+    mean_offset = divide((offset * keep).sum(), count).round(newton.COEFFICIENT_POINT)
+    intercept = (log(outcome.dot(keep).at_least(1)) - log(count) - mean_offset).round(newton.COEFFICIENT_POINT)
+    start = intercept.clamp(-30, 30) * keep.constant(np.eye(design.shape[1], 1, dtype=int))
+    size = 4 * keep.gate.size * max(outcome.gate.high, 1)
+    return _solve(Problem(design, differentiate, start, size, keep), covariates, keep, iterations)
+
+
+def order_by_time(time: Fixed, event: Fixed) -> LaterRows:
+    """Order the rows so that, at one time, events come before censorings. An event's inclusive sum is its risk set."""
+    return LaterRows(time * 2 + (1 - event))
+
+
+class _CoxLikelihood:
+    """The partial likelihood of Cox regression.
+
+    With Efron's method, the l-th of d tied events leaves the fraction l / d of all of them out of its risk set. With
+    Breslow's, that fraction is 0.
+    """
+
+    def __init__(self, keep: Fixed, time: Fixed, event: Fixed, design: Fixed, *, is_efron: bool) -> None:
+        self._design = design
+        self._keep = keep.as_column()
+        self._event = (event * keep).as_column()
+        self._later = order_by_time(time, event)
+        self._fraction = None
+        if is_efron:
+            counts = self._later.sum(self._keep)
+            tied = (counts.inclusive - counts.strict).at_least(1)
+            self._fraction = divide(counts.partial - counts.strict - 1, tied).round(20).clamp(0, 1)
+
+    def _sum_at_risk(self, x: Fixed) -> Fixed:
+        sums = self._later.sum(x)
+        if self._fraction is None:
+            return sums.inclusive
+        return sums.inclusive - multiply_rounded(sums.inclusive - sums.strict, self._fraction, x.point)
+
+    def differentiate(self, score: Fixed) -> Derivatives:
+        design, event, limits = self._design, self._event, Limits()
+        total_max = 64 * design.shape[0]
+        score = limits.clamp(score.at_least(-EXP_ARGUMENT_MAX), -EXP_ARGUMENT_MAX, _COX_SCORE_MAX)
+        risk = exp(score).round(22) * self._keep
+        total = event.select(self._sum_at_risk(risk), 1).round(min(22, 33 - total_max.bit_length()))
+        inverse = reciprocal(limits.clamp(total, _RISK_MIN, total_max)).round(26) * event
+        weighted = self._sum_at_risk(multiply_rounded(design, risk, 14) * self._keep) * event
+        means = multiply_rounded(limits.clamp(weighted, -total_max, total_max), inverse, 16)
+        means = means.clamp(-newton.DEVIATIONS_MAX, newton.DEVIATIONS_MAX)
+        left_out = inverse * 0 if self._fraction is None else multiply_rounded(inverse, self._fraction, 26)
+        baseline = limits.clamp(self._later.spread(left_out, inverse - left_out), -1, _HAZARD_MAX)
+        hazard = limits.clamp(multiply_rounded(baseline, risk, 22), -1, _HAZARD_MAX)
+        gradient, information, _ = _differentiate(design, event - hazard, hazard, limits)
+        return Derivatives(gradient, information - _multiply_columns(means, means), limits)
+
+
+def fit_cox(keep: Fixed, time: Fixed, event: Fixed, columns: Sequence[Fixed], options: Sequence[int]) -> list[Fixed]:
+    """`options` are the number of iterations, and 1 for Efron's method or 0 for Breslow's."""
+    iterations, is_efron = options
+    covariates = newton.standardize(columns, keep)
+    likelihood = _CoxLikelihood(keep, time, event, covariates.matrix, is_efron=bool(is_efron))
+    start = keep.constant(np.zeros((len(columns), 1), int), newton.COEFFICIENT_POINT)
+    problem = Problem(covariates.matrix, likelihood.differentiate, start, 8 * keep.gate.size, keep)
+    return _solve(problem, covariates, keep, iterations)

@@ -1,0 +1,125 @@
+"""The routines on rows that need a sort: the join, quantiles and ranks. Also the masks of groups.
+
+A filtered table keeps all its rows, and a secret column `keep` of 0 and 1, so that its size stays hidden. `masks` has
+one such column for each group.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from math import prod
+from typing import NamedTuple
+
+import numpy as np
+
+from quorate.mpc.plans.gate_rules import require
+from quorate.products.shares.client.routines.fixed import Fixed, concatenate
+
+GROUPS_MAX = 1024
+
+
+def _fill(like: Fixed, rows: int, integer: int = 0) -> Fixed:
+    return like.constant(integer, like.point).broadcast(rows, *like.shape[1:])
+
+
+def mask_groups(columns: Sequence[Fixed]) -> Fixed:
+    """Return a mask for each combination of the integers in the columns' ranges. The last column varies fastest."""
+    sizes = [x.gate.high - x.gate.low + 1 for x in columns]
+    require(prod(sizes) <= GROUPS_MAX, f"there would be {prod(sizes):,} groups, which is too many", f"{GROUPS_MAX:,}")
+    rows = columns[0].shape[0]
+    ones = columns[0].constant(1).broadcast(rows, 1)
+    masks = ones
+    for x, size in zip(columns, sizes, strict=True):
+        offset = (x - x.gate.low).as_column()
+        if size > 2:
+            is_below = offset.less(x.constant(np.arange(1, size)))
+            own = concatenate([is_below, ones], 1) * concatenate([ones, 1 - is_below], 1)
+        else:
+            own = concatenate([1 - offset, offset][:size], 1)
+        count = masks.shape[1]
+        masks = (masks.reshape(rows, count, 1) * own.reshape(rows, 1, size)).reshape(rows, count * size)
+    return masks
+
+
+def join(left_keys: Fixed, right_keys: Fixed, columns: Sequence[Fixed]) -> list[Fixed]:
+    """Look up each left key among the right keys, without revealing the matches or their number.
+
+    Return whether any key occurs twice on one side, whether each left row has a match, and the right `columns` in the
+    order of the left rows. Rows without a match get the lowest number of each column's range.
+    """
+    lefts, rights = left_keys.shape[0], right_keys.shape[0]
+    gaps = lefts + rights - 1
+    keys = concatenate([right_keys, left_keys])
+    positions = keys.step("rank")  # The sort is stable, so a left row directly follows its match.
+    ordered = keys.permute(positions)
+    is_left = concatenate([_fill(keys, rights), _fill(keys, lefts, 1)]).permute(positions)
+    is_repeated = (ordered.rows(1, gaps) - ordered.rows(0, gaps)).less(1)
+    is_match = is_repeated * (is_left.rows(1, gaps) * (1 - is_left.rows(0, gaps)))
+
+    def move_to_left(x: Fixed) -> Fixed:
+        padded = concatenate([_fill(x, 1, x.gate.low), x])
+        return padded.permute(positions, is_inverse=True).rows(rights, lefts)
+
+    found = [keys.constant(0).less((is_repeated - is_match).sum()), move_to_left(is_match)]
+    for x in columns:
+        previous = concatenate([x, _fill(x, lefts, x.gate.low)]).permute(positions).rows(0, gaps)
+        found.append(move_to_left(is_match.select(previous, x.gate.low)))
+    return found
+
+
+def find_quantiles(x: Fixed, masks: Fixed, denominator: int, numerators: Sequence[int]) -> Fixed:
+    """Return `denominator` times each quantile in each group, interpolated linearly. The axes are level and group.
+
+    A quantile is the smallest value plus the gaps between sorted neighbours that lie below it. A gap counts in full, in
+    part or not at all, depending on how many rows of the group precede it. So no row is ever picked by its position.
+    """
+    rows, groups = masks.shape
+    levels = len(numerators)
+    positions = x.step("rank")
+    ordered = concatenate([_fill(x, 1, x.gate.low), x.permute(positions)])
+    gaps = (ordered.rows(1, rows) - ordered.rows(0, rows)).reshape(1, rows)
+    members = masks.permute(positions)
+    preceding = (members.cumsum() - members).reshape(rows, 1, groups)
+    wanted = x.constant(np.reshape(numerators, (levels, 1))) * (masks.sum() - 1) + denominator
+    weights = (wanted - preceding * denominator).clamp(0, denominator).reshape(rows, levels * groups)
+    found = (gaps @ weights).reshape(levels, groups) + x.gate.low * denominator
+    return found.clamp(x.gate.low * denominator, x.gate.high * denominator)
+
+
+class LaterSums(NamedTuple):
+    """For each row, three sums over the rows with larger keys. They differ in the rows with the same key: `strict` has
+    none of them, `inclusive` all, and `partial` the row itself and those before it."""
+
+    strict: Fixed
+    partial: Fixed
+    inclusive: Fixed
+
+
+class LaterRows:
+    """Adds up values over the rows whose key is larger than each row's own, such as those that are still at risk.
+
+    Each row is sorted three times, in descending order. The middle copy has the value, and the outer two read a running
+    sum before and after all equal keys.
+    """
+
+    def __init__(self, keys: Fixed) -> None:
+        self._rows = keys.shape[0]
+        self._positions = concatenate([-keys] * 3).step("rank")
+
+    def sum(self, x: Fixed) -> LaterSums:
+        zeros = _fill(x, self._rows)
+        running = concatenate([zeros, x, zeros]).permute(self._positions).cumsum()
+        sums = running.permute(self._positions, is_inverse=True)
+        return LaterSums(*(sums.rows(block * self._rows, self._rows) for block in range(3)))
+
+    def spread(self, strict: Fixed, inclusive: Fixed) -> Fixed:
+        """Return for each row the sum of these weights over the rows whose strict or inclusive sum contains it."""
+        ordered = concatenate([strict, _fill(strict, self._rows), inclusive]).permute(self._positions)
+        sums = ordered.reverse().cumsum().reverse().permute(self._positions, is_inverse=True)
+        return sums.rows(self._rows, self._rows)
+
+
+def rank_rows(x: Fixed, keep: Fixed) -> Fixed:
+    """Return the ranks among the kept rows, from 1. Equal values share the mean of their ranks."""
+    smaller = LaterRows(-x).sum(keep)
+    return (smaller.strict + smaller.inclusive + 1).with_point(1)

@@ -1,0 +1,40 @@
+"""The Kaplan-Meier estimate and the log-rank test on shares. Neither opens the table of events."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from quorate.products.shares.client.routines.fixed import Fixed, multiply_rounded
+from quorate.products.shares.client.routines.nonlinear import divide, log, reciprocal
+from quorate.products.shares.client.routines.regressions import order_by_time
+
+_POINT = 28
+
+
+def estimate_survival(masks: Fixed, time: Fixed, event: Fixed, times: Sequence[int]) -> list[Fixed]:
+    """Return the logarithm of the survival, Greenwood's sum, whether the curve has reached 0, and the number of rows
+    that remain. The axes of each are the time and the group.
+
+    Tied events are taken one after another. Their factors 1 - 1 / n multiply to the usual 1 - d / n.
+    """
+    at_risk = order_by_time(time, event).sum(masks).partial.dot(masks).clamp(1, time.gate.size)
+    left = (at_risk - 1).at_least(1)
+    is_until = 1 - time.constant([[one] for one in times]).less(time)
+    events = masks * event.as_column()
+    greenwood = reciprocal(at_risk).round(_POINT + 4) * reciprocal(left).round(_POINT + 4)
+    terms = (log(left) - log(at_risk), greenwood, at_risk.less(2))
+    return [*(is_until @ (events * term.as_column()) for term in terms), (1 - is_until) @ masks]
+
+
+def sum_logrank(masks: Fixed, time: Fixed, event: Fixed) -> list[Fixed]:
+    """Return the observed minus the expected events of each group, and the two terms of their covariance matrix: its
+    diagonal, and the matrix to subtract from that."""
+    rows = time.gate.size
+    later = order_by_time(time, event).sum(masks)
+    at_risk = later.inclusive.sum(1).clamp(1, rows).as_column()
+    survivors = later.strict.sum(1).at_most(rows).as_column()
+    events = (event * masks.sum(1).at_most(1)).as_column()
+    shares = divide(later.inclusive, at_risk).round(_POINT).clamp(0, 1)
+    correction = divide(survivors, (at_risk - 1).at_least(1)).round(_POINT).clamp(0, 1)
+    weighted = multiply_rounded(shares, correction, _POINT) * events
+    return [((masks - shares) * events).sum(), weighted.sum(), weighted.transpose() @ shares]

@@ -1,0 +1,135 @@
+"""Turns the opened results of a named analysis into a table with standard errors and intervals.
+
+Suppressed results are NaN, and give a table of NaN.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from fractions import Fraction
+from typing import Any
+
+import numpy as np
+import pandas as pd
+from scipy import stats
+
+from quorate.errors import InvalidField
+from quorate.products.shares.client.routines.newton import SCALE_BITS
+from quorate.products.shares.client.sessions.postprocessing import ON_CLIENT
+
+SCORE_CHANGE_MAX = 3e-4
+"""A fit has converged if one more step changes the linear score by less than this, as a weighted root mean square."""
+STEP_MAX = 0.01
+"""If the covariates separate the outcomes, the changing rows have no weight. So the step itself is limited too."""
+CONDITION_MAX = 1e6
+_DEPENDENT = "omit any covariate that is constant, or is a linear combination of the others"
+
+
+def _tabulate(names: Sequence[str], estimates: Any, variances: Any, level: float, distribution: Any) -> Any:
+    errors = np.sqrt(variances)
+    margins = distribution.ppf((1 + level) / 2) * errors
+    with np.errstate(all="ignore"):
+        statistics = estimates / errors
+    columns = {"coef": estimates, "std_err": errors, "statistic": statistics}
+    columns |= {"p_value": 2 * distribution.sf(abs(statistics)), "low": estimates - margins}
+    return pd.DataFrame(columns | {"high": estimates + margins}, list(names))
+
+
+def _tabulate_gaps(names: Sequence[str]) -> Any:
+    gaps = np.full(len(names), np.nan)
+    return _tabulate(names, gaps, gaps, 0.5, stats.norm)
+
+
+def _tabulate_linear(sums: Any, units: Sequence[Fraction], names: Sequence[str], level: float) -> Any:
+    """`sums` has the cross products of the integers of the ones, the covariates and the outcome, in these `units`."""
+    if np.isnan(sums.astype(float)).any():
+        return _tabulate_gaps(names)
+    exact = sums.astype(object) * np.outer(units, units)
+    freedom = int(exact[0, 0]) - len(names)
+    if freedom < 1:
+        raise InvalidField("the regression has no more rows than coefficients", field="glm", fix="use more rows")
+    try:
+        inverse = ON_CLIENT["solve"](exact[:-1, :-1], np.eye(len(names), dtype=int).astype(object))
+    except np.linalg.LinAlgError:
+        raise InvalidField("the regression has no unique solution", field="glm", fix=_DEPENDENT) from None
+    estimates = inverse @ exact[:-1, -1]
+    variances = np.diagonal(inverse) * (exact[-1, -1] - estimates @ exact[:-1, -1]) / freedom
+    return _tabulate(names, estimates.astype(float), variances.astype(float), level, stats.t(freedom))
+
+
+def _tabulate_fit(
+    opened: Sequence[Any], placings: Sequence[Sequence[float]], names: Sequence[str], level: float
+) -> Any:
+    """`opened` has the results of a routine that uses Newton's method. Each covariate was first mapped to the interval
+    from 0 to 1, and `placings` has the offset and the width of that map."""
+    coefficients, gradient, information, centres, scales, is_clamped = map(np.asarray, opened)
+    if np.isnan(information).any():
+        return _tabulate_gaps(names)
+    has_intercept = len(names) > len(placings)
+    field = "glm" if has_intercept else "cox"
+    information = (information + information.T) / 2
+    if (scales == 1 << SCALE_BITS).any():
+        message = f"{names[has_intercept + int(scales.argmax())]} is constant, or varies too little within its range"
+        raise InvalidField(message, field=field, fix="omit that covariate, or declare a narrower range for it")
+    covariance = _invert(information, field)
+    step = covariance @ gradient.ravel()
+    change = step @ gradient.ravel() / np.diagonal(information).mean()
+    if is_clamped or not (change < SCORE_CHANGE_MAX**2 and abs(step).max() < STEP_MAX):
+        raise _describe_divergence(field)
+    offsets, widths = np.transpose(placings)
+    back = np.diag([*[1.0] * has_intercept, *(scales / widths)])
+    if has_intercept:
+        back[0, 1:] = -(offsets / widths + centres) * scales
+    estimates = back @ (coefficients.ravel() + step)
+    return _tabulate(names, estimates, np.diagonal(back @ covariance @ back.T), level, stats.norm)
+
+
+def _invert(information: Any, field: str) -> Any:
+    eigenvalues = np.linalg.eigvalsh(information)
+    if not eigenvalues[0] * CONDITION_MAX > eigenvalues[-1] > 0:
+        raise _describe_divergence(field)
+    return np.linalg.inv(information)
+
+
+def _describe_divergence(field: str) -> InvalidField:
+    fix = "omit covariates that separate the outcomes or nearly depend on others, or pass more iterations"
+    return InvalidField("the fit has not converged, so there are no estimates", field=field, fix=fix)
+
+
+def _tabulate_survival(opened: Sequence[Any], times: Sequence[float], groups: Any, level: float) -> Any:
+    """Return the estimate with Greenwood's standard error, and the interval from its log-minus-log transformation.
+
+    `groups` is a Series of their sizes, or None.
+    """
+    logarithm, greenwood, has_ended = (np.asarray(one, float).T.ravel() for one in opened)
+    logarithm = np.where(has_ended > 0, -np.inf, np.where(greenwood == 0, 0, logarithm))
+    survival = np.exp(logarithm)
+    with np.errstate(all="ignore"):
+        power = np.where(greenwood == 0, 1, np.exp(stats.norm.ppf((1 + level) / 2) * np.sqrt(greenwood) / -logarithm))
+    columns = {"survival": survival, "std_err": survival * np.sqrt(greenwood)}
+    table = pd.DataFrame(columns | {"low": survival**power, "high": survival ** (1 / power)})
+    if groups is None:
+        return table.set_axis(pd.Index(times, name="time"))
+    index = pd.MultiIndex.from_product([groups.index, times], names=[groups.index.name, "time"])
+    return table.set_axis(index)[np.repeat(groups.to_numpy() != 0, len(times))]
+
+
+def _tabulate_logrank(excess: Any, diagonal: Any, cross: Any) -> Any:
+    statistic = freedom = np.nan
+    if not np.isnan(cross).any():
+        used = np.flatnonzero(diagonal > 1e-4)[:-1]  # The last group follows from the others.
+        covariance = (np.diag(diagonal) - cross)[np.ix_(used, used)]
+        if not used.size or np.linalg.eigvalsh(covariance)[0] < 1e-4:
+            message = "the test needs events while at least two groups are at risk"
+            raise InvalidField(message, field="logrank", fix="use more rows, or merge groups")
+        statistic = excess[used] @ np.linalg.solve(covariance, excess[used])
+        freedom = len(used)
+    return pd.Series({"statistic": statistic, "df": freedom, "p_value": stats.chi2.sf(statistic, freedom)})
+
+
+STEPS: dict[str, Callable[..., Any]] = {
+    "linear table": _tabulate_linear,
+    "fit table": _tabulate_fit,
+    "survival table": _tabulate_survival,
+    "logrank table": _tabulate_logrank,
+}

@@ -1,0 +1,85 @@
+"""The client's steps whose results are objects of pandas. The real pandas computes them from opened summaries."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
+
+import numpy as np
+
+from quorate.errors import MissingExtra
+
+try:
+    import pandas as pd
+
+    from quorate.products.shares.client.sessions import model_tables
+except ImportError as error:
+    raise MissingExtra(error.name or "pandas", "studies") from None
+
+_KEEP_CELLS = frozenset(
+    [
+        "__getitem__",
+        "__add__",
+        "__radd__",
+        "__sub__",
+        "__rsub__",
+        "__mul__",
+        "__rmul__",
+        "__truediv__",
+        "__rtruediv__",
+        "__pow__",
+        "__neg__",
+        "__abs__",
+        "abs",
+        "round",
+        "copy",
+        "rename",
+        "rename_axis",
+        "reset_index",
+        "sort_index",
+        "sort_values",
+        "transpose",
+        "unstack",
+        "to_frame",
+        "to_dict",
+        "to_numpy",
+        "to_list",
+        "tolist",
+    ]
+)
+
+
+def _build_series(values: Any, labels: Sequence[Any], names: Sequence[Any], name: Any, sizes: Any = None) -> Any:
+    """Return the values as a Series. Labels are tuples if there are several `names`. Empty groups are left out."""
+    index = pd.MultiIndex.from_tuples(labels, names=names) if names[1:] else pd.Index(labels, name=names[0])
+    series = pd.Series(np.ravel(values), index, name=name)
+    return series if sizes is None else series[np.broadcast_to(sizes, len(labels)) != 0]
+
+
+def _call_numpy(path: str, arguments: Sequence[Any], keywords: Mapping[str, Any]) -> Any:
+    module, _, name = path.rpartition(".")
+    return getattr(np.linalg if module == "numpy.linalg" else np, name)(*arguments, **keywords)
+
+
+STEPS: dict[str, Callable[..., Any]] = {
+    "series": _build_series,
+    "matrix": lambda values, labels: pd.DataFrame(values, labels, labels),
+    "columns": lambda columns: pd.concat(columns, axis=1),
+    "attribute": getattr,
+    "method": lambda target, name, arguments, keywords: getattr(target, name)(*arguments, **keywords),
+    "numpy": _call_numpy,
+    **model_tables.STEPS,
+}
+
+
+def keeps_suppression(name: str, arguments: Sequence[Any]) -> bool:
+    """Return whether a suppressed cell stays visible as NaN after the step. Most methods of pandas would skip it."""
+    if name == "method":
+        return arguments[1] in _KEEP_CELLS
+    return name != "numpy" or arguments[0] in ("numpy.exp", "numpy.log", "numpy.sqrt")
+
+
+def has_gaps(value: Any) -> bool:
+    """Return whether the value may contain NaN. It cannot be told for an object such as `table.loc`."""
+    is_plain = isinstance(value, pd.Series | pd.DataFrame | np.ndarray) or np.isscalar(value)
+    return not is_plain or bool(np.any(pd.isna(value)))

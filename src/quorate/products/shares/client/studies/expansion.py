@@ -1,0 +1,127 @@
+"""Builds the plan of a study from its outline, and with it the description of what that plan opens.
+
+The proposer and each owner call this with the same outline. An owner accepts a proposal only if it gets the proposed
+plan, so the range checks and the suppression are there, and the description is true, whatever the proposer has done.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from itertools import groupby
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from quorate.errors import BadPlan
+from quorate.model.job_parts.mpc_plan import Plan
+from quorate.model.shares.study_outline import OutlineStep, StudyOutline
+from quorate.mpc.plans.arrays import constant_array
+from quorate.mpc.plans.several_owners import owned_plan
+from quorate.products.shares.client.routines.catalogue import ROUTINES
+from quorate.products.shares.client.routines.fixed import Fixed
+from quorate.products.shares.client.studies import formulas, layouts
+from quorate.products.shares.client.studies.formulas import Described, Formula, Glossary
+from quorate.products.shares.client.studies.layouts import Layout
+from quorate.products.shares.client.studies.operations import KNOWN, MODELS, OwnedColumn, require
+from quorate.products.shares.client.studies.suppression import Guard, Guarded, Suppression, guard_rows, reveal
+from quorate.products.shares.client.tracing.recorder import Recording
+
+RESULTS_MAX = 200
+"""An owner could not review more formulas."""
+ROWS_PER_NUMBER = 2
+"""With as many results as rows, the proposer could solve for a column."""
+
+
+class Expansion(NamedTuple):
+    """A study's plan. `results` has the count of opened numbers by their description, which may use `definitions`.
+
+    `operations` are those of the outline, and "pairs" if it compares each row with every other.
+    """
+
+    plan: Plan
+    results: dict[str, int]
+    definitions: dict[str, str]
+    operations: frozenset[str]
+
+
+class _Value(NamedTuple):
+    x: Fixed
+    layout: Layout
+    guard: Guard
+    formula: Formula
+    is_model: bool = False
+
+
+def expand(outline: StudyOutline, columns: Sequence[OwnedColumn]) -> Expansion:
+    """Raises RevealingPlan if the outline would reveal rows or cannot be explained, and BadPlan if it is invalid."""
+    for owned in columns:
+        message = f"{owned.owner} has fewer than {outline.min_rows} rows, so sums over them would reveal too much"
+        require(not 1 < owned.given.shape[0] < outline.min_rows, message, "use more rows")
+    expander = _Expander(outline.min_rows)
+    try:
+        expander.add_inputs(columns, outline)
+        for step in outline.steps:
+            expander.add_step(step)
+        outputs = [expander.values[at] for at in outline.outputs]
+    except (ValueError, IndexError, ZeroDivisionError, OverflowError) as error:  # an outline that no tracer has made
+        raise BadPlan(f"the study's outline is invalid: {error}", field="outline") from None
+    results = _describe_results(outputs, columns)
+    plan, _ = expander.recording.plan([reveal(one.x, one.guard).at for one in outputs])
+    if len(plan.inputs) < len(columns):
+        raise BadPlan("the study asks for a column that it does not use", field="outline")
+    by_owner = [[at for at, _ in own] for _, own in groupby(enumerate(columns), lambda pair: pair[1].owner)]
+    operations = {step.operation for step in outline.steps}
+    operations |= {"pairs" for one in expander.values if len(one.layout.row_axes) > 1}
+    definitions = {name: text for text, name in expander.glossary.definitions.items()}
+    return Expansion(owned_plan(plan, by_owner), results, definitions, frozenset(operations))
+
+
+def _describe_results(outputs: Sequence[_Value], columns: Sequence[OwnedColumn]) -> dict[str, int]:
+    rows = {owned.table: owned.given.shape[0] for owned in columns}
+    results = Counter[str]()
+    numbers_per_row = Counter[int]()
+    for one in outputs:
+        layouts.require_summary(one.layout)
+        results[one.formula.show(is_nested=False)] += one.x.gate.size
+        for table in () if one.is_model else one.layout.summed:  # The rows of a model are counted on shares.
+            numbers_per_row[table] += one.x.gate.size / sum(rows[other] for other in one.layout.summed)  # type: ignore[assignment]
+    require(len(results) <= RESULTS_MAX, "the plan has too many results to be explained", "return fewer summaries")
+    message = f"the plan opens {results.total():,} numbers, which could be solved for the rows"
+    require(max(numbers_per_row.values(), default=0) * ROWS_PER_NUMBER <= 1, message, "return fewer, or use more rows")
+    return dict(results)
+
+
+class _Expander:
+    def __init__(self, min_rows: int) -> None:
+        self.recording = Recording(None)
+        self.glossary = Glossary()
+        self.values: list[_Value] = []
+        self._suppression = Suppression(min_rows)
+
+    def add_inputs(self, columns: Sequence[OwnedColumn], outline: StudyOutline) -> None:
+        for owned in columns:
+            at = self.recording.input(np.broadcast_to(0, owned.given.shape), owned.given.low, owned.given.high)
+            x = Fixed(self.recording, at).step("check_range")
+            layout = layouts.lay_out_input(owned)
+            guard = guard_rows(x, layout, Guard(), is_chosen=owned.column.role != "presence")
+            self.values.append(_Value(x, layout, guard, formulas.describe_input(owned)))
+        for constant in outline.constants:
+            x = Fixed(self.recording, self.recording.constant(constant_array(constant)))
+            formula = formulas.describe_constant(constant, x.gate)
+            self.values.append(_Value(x, layouts.lay_out_public(x.gate), Guard(), formula))
+
+    def add_step(self, step: OutlineStep) -> None:
+        name: Any = step.operation
+        require(name in KNOWN, f"this software cannot explain the operation {name[:40]!r}", "upgrade Quorate")
+        given = [self.values[at] for at in step.operands]
+        first, *others = (one.x for one in given)
+        if name in ROUTINES:
+            scaled = ROUTINES[name]([first, *others], step.attributes)
+        else:
+            scaled = [first.step(name, *others, attributes=step.attributes)]
+        results = [x.with_point(0) for x in scaled]
+        found = layouts.lay_out(step, [(one.x.gate, one.layout) for one in given], [x.gate for x in results])
+        guards = self._suppression.guard(step, [Guarded(*one[:3]) for one in given], results, found[-1])
+        texts = self.glossary.describe(step, [Described(one.x.gate, one.layout, one.formula) for one in given], scaled)
+        self.values += [_Value(*each, name in MODELS) for each in zip(results, found, guards, texts, strict=True)]

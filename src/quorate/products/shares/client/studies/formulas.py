@@ -1,0 +1,249 @@
+"""Writes each value of a study's outline as a formula that an owner can read.
+
+The tracer scales integers by public factors to align decimal places. A formula hides such a factor where it scales a
+whole value, so results are described up to a constant factor.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from fractions import Fraction
+from typing import NamedTuple
+
+from quorate.model.job_parts.mpc_plan import PlanConstant
+from quorate.model.shares.study_outline import OutlineStep
+from quorate.mpc.plans.arrays import constant_array
+from quorate.mpc.plans.circuit import Gate
+from quorate.products.shares.client.routines.catalogue import ARGUMENT_POINT
+from quorate.products.shares.client.routines.fixed import Fixed
+from quorate.products.shares.client.studies.layouts import Layout
+from quorate.products.shares.client.studies.operations import MODELS, MOVES, SUMS, OwnedColumn, require
+
+INLINE_CHARACTERS_MAX = 160
+"""A longer formula gets a name, and a line of its own."""
+DEFINITIONS_MAX = 40
+NUMBERS_SHOWN = 12
+_UNSEEN_ROUNDING = 1024
+_SIGNS = {"add": "+", "subtract": "-", "less": "<", "equal": "=="}
+_OPPOSITES = {"less": ">=", "equal": "!="}
+_MODEL_NAMES = {"logistic": "a logistic", "poisson": "a Poisson", "cox": "a Cox"}
+
+
+class Formula(NamedTuple):
+    """The integers of a value are `factor` times what `text` says. A public value has its `numbers` instead.
+
+    `opposite` is the text of the negation of a condition. `column` names an unchanged column, without its owner.
+    """
+
+    text: str = ""
+    factor: Fraction = Fraction(1)
+    is_atom: bool = True
+    numbers: tuple[int, ...] = ()
+    opposite: str = ""
+    categories: tuple[str, ...] = ()
+    column: str = ""
+    was_rounded: bool = False
+
+    def show(self, factor: Fraction | None = None, *, is_nested: bool = True) -> str:
+        """Return the text for the integers divided by `factor`, which is by default the formula's own."""
+        ratio = self.factor / (factor or self.factor)
+        if self.numbers:
+            shown = [f"{float(number * ratio):.7g}" for number in self.numbers[:NUMBERS_SHOWN]]
+            return shown[0] if len(shown) == 1 else f"[{', '.join(shown + ['...'] * (len(self.numbers) > len(shown)))}]"
+        if abs(ratio - 1) > Fraction(1, 10**6):
+            return f"{float(ratio):.7g} * {self.show()}"
+        return self.text if self.is_atom or not is_nested else f"({self.text})"
+
+
+class Described(NamedTuple):
+    gate: Gate
+    layout: Layout
+    formula: Formula
+
+
+def describe_input(owned: OwnedColumn) -> Formula:
+    column = owned.column
+    name = column.name.strip()
+    if column.role == "presence":
+        return Formula(f"has({owned.owner}.{name})", column=f"has({name})")
+    return Formula(f"{owned.owner}.{name}", Fraction(10**column.places), categories=column.categories, column=name)
+
+
+def describe_constant(constant: PlanConstant, gate: Gate) -> Formula:
+    numbers = [gate.low] if gate.low == gate.high else constant_array(constant).ravel()[: NUMBERS_SHOWN + 1].tolist()
+    return Formula(numbers=tuple(numbers))
+
+
+def _is_condition(value: Described) -> bool:
+    return value.gate.secret and value.gate.low == 0 and value.gate.high == 1
+
+
+def _as_number(value: Described) -> int | None:
+    return value.gate.low if value.gate.low == value.gate.high else None
+
+
+def _show_each(given: Sequence[Described], *, is_nested: bool = True) -> tuple[list[str], Fraction]:
+    """Return the texts of values whose integers have one unit, and the factor of that unit."""
+    factor = next((one.formula.factor for one in given if not one.formula.numbers), Fraction(1))
+    return [one.formula.show(factor, is_nested=is_nested) for one in given], factor
+
+
+class Glossary:
+    """Describes steps. `definitions` has the long formulas, each with the name that stands for it in later ones."""
+
+    def __init__(self) -> None:
+        self.definitions: dict[str, str] = {}
+
+    def describe(self, step: OutlineStep, given: Sequence[Described], results: Sequence[Fixed]) -> list[Formula]:
+        given = [one._replace(formula=self._shorten(one.formula)) for one in given]
+        name, gate = step.operation, results[0].gate
+        if gate.low == gate.high:
+            return [Formula(numbers=(gate.low,))] * len(results)
+        if name in MOVES or name in ("shift", "concatenate"):
+            return [_describe_move(step, given)]
+        if name in SUMS:
+            return [_describe_sum(step, given)]
+        if name in ("divide", "sqrt", "log", "exp", "sigmoid"):
+            return [_describe_function(name, given, Fraction(2) ** results[0].point)]
+        if name in (*_SIGNS, "multiply", "negate", "absolute", "maximum", "minimum", "select"):
+            return [_describe_arithmetic(name, given)]
+        return _describe_routine(step, given, results)
+
+    def _shorten(self, formula: Formula) -> Formula:
+        if len(formula.text) <= INLINE_CHARACTERS_MAX:
+            return formula
+        name = self.definitions.setdefault(formula.text, f"value{len(self.definitions) + 1}")
+        fix = "use fewer steps, or a named analysis such as qs.glm"
+        require(len(self.definitions) <= DEFINITIONS_MAX, "the plan is too intricate to be explained to an owner", fix)
+        return formula._replace(text=name, is_atom=True, opposite="")
+
+
+def _describe_move(step: OutlineStep, given: Sequence[Described]) -> Formula:
+    first = given[0].formula
+    if step.operation == "shift":
+        factor = first.factor / 2 ** step.attributes[0]
+        if factor >= _UNSEEN_ROUNDING:
+            return first._replace(factor=factor, was_rounded=True)
+        return Formula(f"round({first.show(first.factor / factor, is_nested=False)})", was_rounded=True)
+    if step.operation == "concatenate":
+        texts, factor = _show_each(given, is_nested=False)
+        is_one_column = len({(one.formula.column, one.formula.factor) for one in given}) == 1 and first.column
+        if is_one_column and step.attributes[0] in given[0].layout.row_axes:
+            return first._replace(text=f"({'+'.join(text.partition('.')[0] for text in texts)}).{first.column}")
+        return Formula(f"[{'; '.join(texts)}]", factor)
+    if step.operation in ("slice", "take", "cumsum"):
+        what = "running sums" if step.operation == "cumsum" else "a part"
+        return Formula(f"({what} of {first.show()})", first.factor)
+    return first
+
+
+def _describe_sum(step: OutlineStep, given: Sequence[Described]) -> Formula:
+    first = given[0]
+    axis = step.attributes[0] if step.operation == "sum" else len(first.gate.shape) - 1
+    is_over_rows = axis in first.layout.row_axes or (step.operation == "matmul" and 0 in given[1].layout.row_axes)
+    is_over_rows |= step.operation == "dot" and axis in given[1].layout.row_axes
+    term = first.formula if step.operation == "sum" else _describe_arithmetic("multiply", given)
+    text = term.show(is_nested=False)
+    if not is_over_rows:
+        return Formula(f"total({text})", term.factor)
+    rows = "other rows" if any(len(one.layout.row_axes) > 1 for one in given) else "rows"
+    if all(map(_is_condition, given)):
+        return Formula(f"the number of {rows} where {text}", term.factor, is_atom=False)
+    return Formula(f"the sum over {rows} of {text}", term.factor, is_atom=False)
+
+
+def _describe_function(name: str, given: Sequence[Described], factor: Fraction) -> Formula:
+    x = given[0].formula
+    if name == "divide":
+        y = given[1].formula
+        return Formula(f"{x.show()} / {y.show()}", factor * x.factor / y.factor, is_atom=False)
+    unit = Fraction(1 << ARGUMENT_POINT if name in ("exp", "sigmoid") else 1)
+    return Formula(f"{name}({x.show(unit, is_nested=False)})", factor)
+
+
+def _describe_arithmetic(name: str, given: Sequence[Described]) -> Formula:
+    first = given[0].formula
+    numbers = [*map(_as_number, given)]
+    if name == "multiply":
+        return _describe_product(given, numbers)
+    if name == "select":
+        return _describe_choice(given, numbers)
+    if name == "subtract" and first.was_rounded and numbers[1] == 1:  # This only removes the bias of the rounding.
+        return first._replace(was_rounded=False)
+    if name == "subtract" and numbers[0] == 1 and _is_condition(given[1]):
+        return _negate(given[1].formula)
+    texts, factor = _show_each(given, is_nested=name in (*_SIGNS, "negate"))
+    if first.categories and name in ("equal", "subtract") and numbers[1] in range(len(first.categories)):
+        texts[1] = repr(first.categories[numbers[1] or 0])
+    if name in _OPPOSITES:
+        text, opposite = (f" {signs[name]} ".join(texts) for signs in (_SIGNS, _OPPOSITES))
+        return Formula(text, is_atom=False, opposite=opposite)
+    if name in _SIGNS:
+        return Formula(f" {_SIGNS[name]} ".join(texts), factor, is_atom=False)
+    return Formula(f"{'-' if name == 'negate' else name}({', '.join(texts)})", factor)
+
+
+def _negate(condition: Formula) -> Formula:
+    return Formula(condition.opposite or f"not {condition.show()}", is_atom=False, opposite=condition.text)
+
+
+def _describe_product(given: Sequence[Described], numbers: Sequence[int | None]) -> Formula:
+    for number, other in zip(numbers, reversed(given), strict=True):
+        if number and number > 0:
+            return other.formula._replace(factor=other.formula.factor * number, was_rounded=False)
+    x, y = (one.formula for one in given)
+    word = "and" if all(map(_is_condition, given)) else "*"
+    return Formula(f"{x.show()} {word} {y.show()}", x.factor * y.factor, is_atom=False)
+
+
+def _describe_choice(given: Sequence[Described], numbers: Sequence[int | None]) -> Formula:
+    condition = given[0].formula
+    if numbers[1:] == [0, 1]:
+        return _negate(condition)
+    if numbers[1] == 1 and _is_condition(given[2]):
+        return Formula(f"{condition.show()} or {given[2].formula.show()}", is_atom=False)
+    (if_true, if_false), factor = _show_each(given[1:])
+    return Formula(f"{if_true} if {condition.show()} else {if_false}", factor, is_atom=False)
+
+
+def _describe_routine(step: OutlineStep, given: Sequence[Described], results: Sequence[Fixed]) -> list[Formula]:
+    name = step.operation
+    texts = [one.formula.show() for one in given]
+    if name == "groups":
+        return [Formula(f"in each group of {' and '.join(texts)}", is_atom=False)]
+    if name == "join":
+        flags = f"whether a value occurs twice in {texts[0]} or in {texts[1]}", f"{texts[0]} matches {texts[1]}"
+        columns = [one.formula._replace(text=f"matched({one.formula.show()})", opposite="") for one in given[2:]]
+        return [*(Formula(text, is_atom=False) for text in flags), *(one._replace(column="") for one in columns)]
+    rows = "" if given[0].formula.numbers else f", for the rows where {given[0].formula.text}"
+    factor = Fraction(1)
+    if name == "ranks":
+        text, factor = f"the rank of {texts[1]}", Fraction(2)
+    elif name == "quantiles":
+        levels = Formula(numbers=step.attributes[1:]).show(Fraction(step.attributes[0]))
+        text, factor = f"the quantiles {levels} of {texts[1]}", given[1].formula.factor * step.attributes[0]
+    elif name == "kaplan_meier":
+        times = Formula(numbers=step.attributes).show(given[1].formula.factor)
+        text = (
+            f"the Kaplan-Meier estimate and its variance at {times}, for the time {texts[1]} and the event {texts[2]}"
+        )
+    elif name == "logrank":
+        text = f"the excess events and their covariance (log-rank), for the time {texts[1]} and the event {texts[2]}"
+    else:
+        assert name in MODELS
+        text = _describe_model(name, texts[1:])
+    return [Formula(text + rows, factor, is_atom=False)] * len(results)
+
+
+def _describe_model(name: str, texts: list[str]) -> str:
+    if name == "linear":
+        return f"the number, the sums and the sums of all pairwise products of {', '.join(texts)} (least squares)"
+    outcome, *covariates = texts
+    if name == "cox":
+        outcome = f"the time {outcome} and the event {covariates.pop(0)}"
+    if name == "poisson" and (offset := covariates.pop(0)) != "0":
+        outcome += f" with the offset {offset}"
+    return (
+        f"{_MODEL_NAMES[name]} regression of {outcome} on {', '.join(covariates)}: its coefficients, gradient and "
+        "information matrix, and the mean and rough spread of each covariate"
+    )

@@ -1,0 +1,113 @@
+"""Describes the tables that a study requires, and stands in for them while the proposer traces it without data."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
+from fractions import Fraction
+from typing import Any
+
+import numpy as np
+
+from quorate.errors import InvalidField, NotOnShares
+from quorate.model.job_parts.mpc_plan import VALUE_ELEMENTS_MAX
+from quorate.model.proposal_files import ColumnRole
+from quorate.products.shares.client.frames.sources import ColumnSource
+from quorate.products.shares.client.functions import whole_number
+from quorate.tables import Column, DataTable, table
+from quorate.tables.frame_columns import IDENTIFIER_BITS, FrameColumn
+
+
+@dataclass(frozen=True)
+class ExpectedTable:
+    """The table that a study requires from one owner. `expect` creates it."""
+
+    stand_in: DataTable  # a table of dummy values with the required columns, for tracing
+    key: str
+    declared: frozenset[str] = frozenset()
+    """The columns whose decimal places the study declares."""
+    identifiers: frozenset[str] = frozenset()
+    optional: frozenset[str] = frozenset()
+
+
+def expect(
+    rows: int,
+    columns: Mapping[str, Sequence[Any] | type[str]],
+    *,
+    key: str = "",
+    places: Mapping[str, int] | None = None,
+    missing: Collection[str] = (),
+) -> Any:
+    """Describe the table that one owner must contribute. Use it as the default of a parameter of a study.
+
+    Args:
+        rows: The number of rows.
+        columns: For each column name, its range as (lowest, highest), or the list of its categories. With
+            `style="pandas"`, `str` describes identifiers of any text, on which tables can be merged.
+        key: A column by which the rows of all owners are matched. It must have the same values in each table. Default:
+            the rows are not matched.
+        places: The number of decimal places, by column name. Owners round their numbers to them. Default: all numbers
+            must be integers, and `join` rejects a table with others.
+        missing: With `style="pandas"`, the names of the columns that may have missing cells. Default: none.
+
+    Example:
+        def study(clinic_b=qs.expect(200, {"age": (0, 120)}, key="patient"), ...): ...
+    """
+    identifiers = frozenset(name for name, one in columns.items() if isinstance(one, type))
+    described = {name: (0, 1) if isinstance(one, type) else one for name, one in columns.items()}
+    listed = {name: one for name, one in described.items() if all(isinstance(end, str) for end in one)}
+    ranges = {name: one for name, one in described.items() if name not in listed}
+    count = whole_number(rows, "rows", VALUE_ELEMENTS_MAX)
+    cells = {name: np.repeat(np.asarray(one[:1]), count) for name, one in described.items()}
+    if isinstance(places, int) and places:
+        fix = f"pass the places of each column, as in places={dict.fromkeys(ranges, places)}"
+        raise InvalidField("the decimal places are one number", field="places", fix=fix)
+    if others := [name for name in identifiers if columns[name] is not str]:
+        raise InvalidField(f"the column {min(others)} has no range", field="columns", fix="pass (lowest, highest)")
+    digits = dict.fromkeys(ranges, 0) | dict(places or {})
+    stand_in = table(cells, places=digits, ranges=ranges, categories=listed)
+    optional = frozenset(map(stand_in.title, [missing] if isinstance(missing, str) else missing))
+    if optional & identifiers:
+        raise InvalidField("an identifier cannot be missing", field="missing", fix="leave out the rows without one")
+    return ExpectedTable(stand_in, key, frozenset(map(stand_in.title, places or {})), identifiers, optional)
+
+
+def _copy(stand_in: DataTable) -> DataTable:
+    listed = {name: one.categories for name, one in stand_in.items() if one.categories}
+    numbers = {name: one for name, one in stand_in.items() if name not in listed}
+    ranges = {name: [Fraction(end, 10**one.places) for end in (one.low, one.high)] for name, one in numbers.items()}
+    cells = {name: np.repeat(listed[name][0], stand_in.rows) for name in listed}
+    cells |= {name: one.values for name, one in numbers.items()}
+    places = {name: one.places for name, one in numbers.items()}
+    return table({name: cells[name] for name in stand_in}, places=places, ranges=ranges, categories=listed)
+
+
+class StandIn(ColumnSource):
+    """One owner's table. It has columns of its own, because one description may serve several owners."""
+
+    def __init__(self, expected: ExpectedTable) -> None:
+        self.table = _copy(expected.stand_in)
+        self.names = list(self.table)
+        self.rows = self.table.rows
+        self.origin = expected.key or self
+        self.columns: dict[tuple[str, ColumnRole], Column] = {}
+        """The inputs that the study may use, by their names and roles."""
+        for name, column in self.table.items():
+            if name in expected.identifiers:
+                self.columns[name, "identifier"] = self._make_column(name, (1 << IDENTIFIER_BITS) - 1)
+            elif name in expected.optional:
+                self.columns |= {(name, "optional"): column, (name, "presence"): self._make_column(name, 1)}
+            else:
+                self.columns[name, ""] = column
+
+    def _make_column(self, name: str, high: int) -> Column:
+        return Column(name, np.zeros(self.rows, np.int64), 0, 0, high)
+
+    def read(self, name: str) -> FrameColumn:
+        if (name, "identifier") in self.columns:
+            fix = "select the other columns, and use this one only as the key of merge"
+            raise NotOnShares(f"the column {name} has identifiers, which are no values", fix=fix)
+        return FrameColumn(self.table[name], self.columns.get((name, "presence")))
+
+    def read_identifiers(self, name: str) -> Column | None:
+        return self.columns.get((name, "identifier"))

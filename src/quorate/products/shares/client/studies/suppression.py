@@ -1,0 +1,256 @@
+"""Adds the steps that count the rows behind each result of a study, and hide the result if they are too few.
+
+A *condition* is a value that is 0 or 1 in each row. Wherever rows are summed, those that the conditions have not zeroed
+must be enough. Every other condition that went into the sum must also hold for enough of them, and must fail for none
+or for enough. Otherwise `1 + x * (id == 7)` would count as a sum over all rows. The counts stay secret.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import NamedTuple, TypeAlias
+
+from quorate.model.shares.study_outline import OutlineStep
+from quorate.products.shares.client.routines.fixed import Fixed, concatenate
+from quorate.products.shares.client.studies.layouts import Layout
+from quorate.products.shares.client.studies.operations import ELEMENTWISE, MODELS, MOVES, SUMS, require
+
+ROWS_PER_COEFFICIENT = 3
+"""With fewer rows, a model's coefficients come close to describing single ones."""
+
+
+class Condition(NamedTuple):
+    """`holds` has the shape of the value that it belongs to. Which cells are missing is not chosen by the proposer, so
+    such a condition may fail for a few rows."""
+
+    holds: Fixed
+    is_chosen: bool = True
+
+
+class Guard(NamedTuple):
+    """What decides whether a value may be opened.
+
+    A value with one axis of rows is 0 where its `support` fails, and has been computed from further `conditions`. An
+    element is hidden if any of the `doubts` is positive. Each doubt is a scalar, or has the shape of the value.
+    """
+
+    support: Condition | None = None
+    conditions: tuple[Condition, ...] = ()
+    doubts: tuple[Fixed, ...] = ()
+
+    @property
+    def all_conditions(self) -> tuple[Condition, ...]:
+        return (*self.conditions, *filter(None, [self.support]))
+
+
+class Guarded(NamedTuple):
+    x: Fixed
+    layout: Layout
+    guard: Guard
+
+
+_Count: TypeAlias = Callable[[Fixed], Fixed]
+"""Counts the rows in which a mask of the value's shape is 1."""
+
+
+def guard_rows(x: Fixed, layout: Layout, guard: Guard, *, is_chosen: bool = True) -> Guard:
+    """Return the guard, or a simpler one if x is itself a condition, which covers those that it was computed from."""
+    if len(layout.row_axes) == 1 and x.gate.low == 0 and x.gate.high <= 1:
+        return Guard(Condition(x, is_chosen), (), guard.doubts)
+    return guard
+
+
+def reveal(x: Fixed, guard: Guard) -> Fixed:
+    """Return 2 x + 1 where x may be opened, and 0 elsewhere."""
+    flagged = x * 2 + 1
+    return flagged * _add(guard.doubts).less(1) if guard.doubts else flagged
+
+
+def _add(doubts: Sequence[Fixed]) -> Fixed:
+    return sum(doubts[1:], doubts[0])
+
+
+def _collapse(doubts: Iterable[Fixed]) -> tuple[Fixed, ...]:
+    return tuple(dict.fromkeys(doubt.sum_all() if doubt.shape else doubt for doubt in doubts))
+
+
+def _collect_doubts(given: Sequence[Guarded]) -> list[Fixed]:
+    return [doubt for one in given for doubt in one.guard.doubts]
+
+
+def _mask_of(value: Guarded) -> Fixed:
+    support = value.guard.support
+    return support.holds if support else value.x.constant(1).broadcast(*value.x.shape)
+
+
+def _spread(condition: Condition, shape: tuple[int, ...]) -> Condition:
+    return condition._replace(holds=condition.holds.broadcast(*shape))
+
+
+class Suppression:
+    """Derives the guards of a study's steps, for this minimum number of rows."""
+
+    def __init__(self, min_rows: int) -> None:
+        self._min_rows = min_rows
+
+    def guard(
+        self, step: OutlineStep, given: Sequence[Guarded], results: Sequence[Fixed], layout: Layout
+    ) -> list[Guard]:
+        """Return the guards of a step's results, of which the last has this `layout`."""
+        name, x = step.operation, results[0]
+        if name in ELEMENTWISE:
+            guard = self._combine(name, given, x, layout)
+        elif name in MOVES:
+            guard = _move(step, given[0].guard, [one.x for one in given[1:]])
+        elif name == "concatenate":
+            guard = self._concatenate(given, step.attributes[0], layout)
+        elif name in SUMS:
+            guard = self._sum(step, given, layout)
+        elif name == "join":
+            return self._join(given, results, layout)
+        elif name == "groups":
+            guard = Guard(doubts=_collapse(_collect_doubts(given)))
+        else:
+            return self._summarize(name, given, results)
+        is_about_gaps = all(_is_about_gaps(one) or not one.x.gate.secret for one in given)
+        return [guard_rows(x, layout, guard, is_chosen=not is_about_gaps)]
+
+    def _doubt(self, count: Fixed, least: int = 0) -> Iterator[Fixed]:
+        least = max(least, self._min_rows)
+        if count.gate.low < least:
+            require(count.gate.secret, f"a result rests on fewer than {least} rows", "use more rows")
+            yield count.less(least)
+
+    def _check(self, mask: Fixed, conditions: Iterable[Condition], count: _Count) -> Iterator[Fixed]:
+        """Yield the doubts about conditions on the rows of the mask."""
+        for holds, is_chosen in conditions:
+            holding = count(mask * holds)
+            yield from self._doubt(holding)
+            if is_chosen:
+                failing = count(mask) - holding
+                yield failing.less(self._min_rows) * failing.constant(0).less(failing)
+
+    def _retire(self, value: Guarded) -> tuple[Fixed, ...]:
+        """Check the conditions of a value at once, because they cannot be followed through the next step."""
+        guard = value.guard
+        if not guard.all_conditions:
+            return ()
+        (axis,) = value.layout.row_axes
+        every_row = _mask_of(value._replace(guard=Guard()))
+        found = [*self._check(_mask_of(value), guard.conditions, lambda mask: mask.sum(axis))]
+        found += self._check(every_row, filter(None, [guard.support]), lambda mask: mask.sum(axis))
+        return _collapse(found)
+
+    def _retire_all(self, given: Sequence[Guarded]) -> Guard:
+        return Guard(doubts=_collapse([*_collect_doubts(given), *(d for one in given for d in self._retire(one))]))
+
+    def _combine(self, name: str, given: Sequence[Guarded], x: Fixed, layout: Layout) -> Guard:
+        if x.gate.low == x.gate.high:
+            return Guard()
+        if not layout.row_axes:
+            doubts = (doubt.broadcast(*x.shape) if doubt.shape else doubt for doubt in _collect_doubts(given))
+            return Guard(doubts=tuple(dict.fromkeys(doubts)))
+        if len(layout.row_axes) > 1:
+            return self._retire_all(given)
+        varying = [one for one in given if one.x.gate.low < one.x.gate.high]
+        is_product = name in ("multiply", "negate", "absolute") or (name == "select" and _is_zero(given[2].x))
+        supports = [*dict.fromkeys(_spread(one.guard.support, x.shape) for one in varying if one.guard.support)]
+        conditions = [_spread(condition, x.shape) for one in varying for condition in one.guard.conditions]
+        support = None
+        if not is_product:
+            conditions += supports
+        elif supports:
+            holds = supports[0].holds if len(supports) == 1 else supports[0].holds * supports[1].holds
+            support = Condition(holds, any(one.is_chosen for one in supports))
+        return Guard(support, tuple(dict.fromkeys(conditions)), _collapse(_collect_doubts(given)))
+
+    def _concatenate(self, given: Sequence[Guarded], axis: int, layout: Layout) -> Guard:
+        if not layout.row_axes:
+            if not _collect_doubts(given):
+                return Guard()
+            parts = [_add([one.x.constant(0), *one.guard.doubts]).broadcast(*one.x.shape) for one in given]
+            return Guard(doubts=(concatenate(parts, axis),))
+        if len(layout.row_axes) > 1:
+            return self._retire_all(given)
+        doubts = _collect_doubts(given)
+        conditions = []
+        ones = [_mask_of(one._replace(guard=Guard())) for one in given]
+        for at, one in enumerate(given):
+            if axis in layout.row_axes:
+                doubts += self._retire(one._replace(guard=Guard(None, one.guard.conditions)))
+                continue
+            for holds, is_chosen in one.guard.conditions:
+                conditions.append(Condition(concatenate([*ones[:at], holds, *ones[at + 1 :]], axis), is_chosen))
+        support = None
+        if supports := [one.guard.support for one in given if one.guard.support]:
+            support = Condition(concatenate([*map(_mask_of, given)], axis), any(one.is_chosen for one in supports))
+        return Guard(support, tuple(conditions), _collapse(doubts))
+
+    def _sum(self, step: OutlineStep, given: Sequence[Guarded], layout: Layout) -> Guard:
+        if layout.row_axes:
+            return self._retire_all(given)
+        if not any(one.layout.row_axes for one in given):
+            if step.operation != "sum":
+                return Guard(doubts=_collapse(_collect_doubts(given)))
+            totals = (doubt.sum(step.attributes[0]) if doubt.shape else doubt for doubt in given[0].guard.doubts)
+            return Guard(doubts=tuple(totals))
+        masks = [*map(_mask_of, given)]
+        doubts = [*_collapse(_collect_doubts(given))]
+        for at, one in enumerate(given):
+
+            def count(mask: Fixed, at: int = at) -> Fixed:
+                first, *others = *masks[:at], mask, *masks[at + 1 :]
+                return first.step(step.operation, *others, attributes=step.attributes)  # type: ignore[arg-type]
+
+            doubts += self._doubt(count(masks[at]))
+            doubts += self._check(masks[at], one.guard.conditions, count)
+        return Guard(doubts=tuple(dict.fromkeys(doubts)))
+
+    def _join(self, given: Sequence[Guarded], results: Sequence[Fixed], layout: Layout) -> list[Guard]:
+        """Repeating a key would let one person count as several rows, so duplicates hide everything after a join."""
+        has_duplicates, has_match, *columns = results
+        guards = [Guard(), Guard(Condition(has_match), (), (has_duplicates,))]
+        for before, x in zip(given[2:], columns, strict=True):
+            is_condition = before.guard.support is not None and before.guard.support.holds == before.x
+            doubts = (has_duplicates, *before.guard.doubts, *(() if is_condition else self._retire(before)))
+            guard = Guard(None, (Condition(has_match, is_chosen=False),), doubts)
+            guards.append(guard_rows(x, layout, guard, is_chosen=not _is_about_gaps(before)))
+        return guards
+
+    def _summarize(self, name: str, given: Sequence[Guarded], results: Sequence[Fixed]) -> list[Guard]:
+        """Guard a routine whose first operand is a mask, or a matrix of them. Its doubts are by group."""
+        masks = given[0].x
+        least = ROWS_PER_COEFFICIENT * (len(given) - 1) if name in MODELS else 0
+        doubts = [*self._doubt(masks.sum(), least)]
+        for one in given[1:]:
+            conditions = one.guard.all_conditions if one.x.gate.low < one.x.gate.high else ()
+            aligned = [
+                c._replace(holds=c.holds.reshape(*c.holds.shape, *[1] * (len(masks.shape) - 1))) for c in conditions
+            ]
+            doubts += self._check(masks, aligned, Fixed.sum)
+        inherited = _collapse(_collect_doubts(given))
+        if name == "kaplan_meier":
+            doubts += self._doubt(results[-1])
+        if name not in ("quantiles", "kaplan_meier"):
+            return [Guard(doubts=(*inherited, *_collapse(doubts)))] * len(results)
+        return [Guard(doubts=(*inherited, *(doubt.broadcast(*x.shape) for doubt in doubts))) for x in results]
+
+
+def _is_zero(x: Fixed) -> bool:
+    return x.gate.low == x.gate.high == 0
+
+
+def _is_about_gaps(value: Guarded) -> bool:
+    support = value.guard.support
+    return support is not None and support.holds == value.x and not support.is_chosen
+
+
+def _move(step: OutlineStep, guard: Guard, others: Sequence[Fixed]) -> Guard:
+    def move(x: Fixed) -> Fixed:
+        return x.step(step.operation, *others, attributes=step.attributes)  # type: ignore[arg-type]
+
+    doubts = tuple(move(doubt) if doubt.shape else doubt for doubt in guard.doubts)
+    if step.operation == "cumsum":  # A running sum mixes the cells, so each needs all conditions of its row.
+        require(not guard.all_conditions, "the plan takes a running sum of conditions", "add the columns with +")
+    moved = [condition._replace(holds=move(condition.holds)) for condition in guard.all_conditions]
+    return Guard(moved.pop() if guard.support else None, tuple(moved), doubts)

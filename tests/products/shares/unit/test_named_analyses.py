@@ -1,0 +1,180 @@
+"""The named analyses and the functions on rows agree with plain floating-point computations of their definitions."""
+
+import os
+import warnings
+
+import numpy as np
+import pandas as pd
+import pytest
+from scipy import stats
+from tests.support.shares.studies import run_split
+
+import quorate.shares as qs
+from quorate.errors import InvalidField, NotOnShares
+
+pytestmark = pytest.mark.slow
+SEED = int(os.environ.get("QUORATE_SEED", "1"))
+COVARIATES = ["age", "dose", "site"]
+
+
+def draw_trial(rows=300):
+    random = np.random.default_rng(SEED)
+    table = pd.DataFrame({"age": random.integers(30, 90, rows), "dose": random.gamma(2, 400, rows).round(1)})
+    table["site"] = random.permutation(np.resize(["east", "north", "south"], rows))
+    score = (table["age"] - 60) / 30 - table["dose"] / 2000 + (table["site"] == "south") * 0.5
+    table["exposure"] = random.integers(1, 5, rows)
+    table["died"] = (random.random(rows) < 1 / (1 + np.exp(-score))) * 1
+    table["visits"] = random.poisson(np.exp(score) * table["exposure"])
+    table["pressure"] = (120 + 10 * score + random.normal(0, 5, rows)).round(2)
+    table["weeks"] = np.minimum(np.ceil(random.exponential(20 * np.exp(-score))), 60).astype(int)
+    table["relapsed"] = ((table["weeks"] < 60) & (random.random(rows) < 0.8)) * 1
+    table.loc[:9, "dose"] = np.nan
+    return table
+
+
+def design(table):
+    return pd.get_dummies(table[COVARIATES], drop_first=True).to_numpy(float)
+
+
+def maximize(differentiate, size):
+    estimates = np.zeros(size)
+    for _ in range(60):
+        gradient, information = differentiate(estimates)
+        estimates += np.linalg.solve(information, gradient) / 2
+    return estimates, np.sqrt(np.diag(np.linalg.inv(information)))
+
+
+def assert_fit(found, estimates, errors):
+    np.testing.assert_allclose(found["std_err"], errors, rtol=1e-4)
+    np.testing.assert_allclose(found["coef"] / errors, estimates / errors, atol=1e-3)
+
+
+def fit_logistic(table):
+    x = np.column_stack([np.ones(len(table)), design(table)])
+
+    def differentiate(estimates):
+        fitted = 1 / (1 + np.exp(-x @ estimates))
+        return x.T @ (table["died"] - fitted), x.T * (fitted * (1 - fitted)) @ x
+
+    return maximize(differentiate, x.shape[1])
+
+
+def test_logistic_regression_on_shares_with_a_filter_a_factor_and_missing_cells():
+    table = draw_trial(150)
+    found = run_split(lambda t: qs.glm(t[t["age"] > 35], "died", COVARIATES, family="binomial"), table, on_shares=True)
+    estimates, errors = fit_logistic(table[table["age"] > 35].dropna())
+    assert list(found.index) == ["Intercept", "age", "dose", "site[north]", "site[south]"]
+    assert_fit(found, estimates, errors)
+    np.testing.assert_allclose(found["high"] - found["low"], 2 * 1.959964 * errors, rtol=1e-4)
+
+
+def test_poisson_regression_with_an_offset():
+    def analysis(t):
+        return qs.glm(t.assign(time=np.log(t["exposure"])), "visits", COVARIATES, family="poisson", offset="time")
+
+    table = draw_trial()
+    used = table.dropna()
+    x = np.column_stack([np.ones(len(used)), design(used)])
+
+    def differentiate(estimates):
+        fitted = np.exp(x @ estimates) * used["exposure"].to_numpy()
+        return x.T @ (used["visits"] - fitted), x.T * fitted @ x
+
+    assert_fit(run_split(analysis, table), *maximize(differentiate, x.shape[1]))
+
+
+def test_linear_regression_has_the_intervals_of_the_t_distribution():
+    table = draw_trial(30)
+    found = run_split(lambda t: qs.glm(t, "pressure", ["age"], level=0.9), table).loc["age"]
+    line = stats.linregress(table["age"], table["pressure"])
+    expected = [line.slope, line.stderr, line.pvalue, line.slope + stats.t.ppf(0.95, 28) * line.stderr]
+    np.testing.assert_allclose(found[["coef", "std_err", "p_value", "high"]], expected, rtol=1e-8)
+
+
+@pytest.mark.parametrize("ties", ["efron", "breslow"])
+def test_cox_regression_with_many_ties(ties):
+    table = draw_trial()
+    used = table.dropna()
+    x, time, event = design(used), used["weeks"].to_numpy(), used["relapsed"].to_numpy() == 1
+
+    def differentiate(estimates):
+        gradient, information = x[event].sum(0), 0
+        for moment in np.unique(time[event]):
+            tied = event & (time == moment)
+            for done in range(tied.sum()):
+                weights = np.exp(x @ estimates) * ((time >= moment) - (ties == "efron") * tied * done / tied.sum())
+                gradient = gradient - np.average(x, 0, weights)
+                information = information + np.cov(x.T, aweights=weights, ddof=0)
+        return gradient, information
+
+    found = run_split(lambda t: qs.cox(t, "weeks", "relapsed", COVARIATES, ties=ties), table)
+    assert_fit(found, *maximize(differentiate, x.shape[1]))
+
+
+def test_survival_curves_and_the_log_rank_test_on_shares_agree_with_scipy():
+    table = draw_trial(150)
+
+    def analysis(t):
+        return qs.kaplan_meier(t, "weeks", "relapsed", at=[0, 7.5, 10], by="died"), qs.logrank(
+            t, "weeks", "relapsed", "died"
+        )
+
+    curves, test = run_split(analysis, table, on_shares=True)
+    samples = [
+        stats.CensoredData.right_censored(one["weeks"], one["relapsed"] == 0) for _, one in table.groupby("died")
+    ]
+    for group, sample in enumerate(samples):
+        curve = stats.ecdf(sample).sf
+        with warnings.catch_warnings(action="ignore"):  # The interval is undefined where the curve is 0 or 1.
+            ends = curve.confidence_interval(method="log-log")
+        np.testing.assert_allclose(curves.loc[group]["survival"], curve.evaluate([0, 7.5, 10]), rtol=1e-6)
+        np.testing.assert_allclose(curves.loc[group]["low"][1:], ends.low.evaluate([7.5, 10]), rtol=1e-5)
+    expected = stats.logrank(*samples)
+    np.testing.assert_allclose(test, [expected.statistic**2, 1, expected.pvalue], rtol=1e-4, atol=1e-6)
+
+
+def test_a_curve_is_suppressed_where_few_remain_and_reaches_0_for_a_single_owner():
+    table = pd.DataFrame({"time": range(1, 31), "event": [0, 1, 1] * 10})
+
+    def analysis(t):
+        return qs.kaplan_meier(t, "time", "event", at=[25, 26, 30])["survival"]
+
+    assert list(run_split(analysis, table).isna()) == [False, True, True]
+    assert qs.program(analysis, style="pandas").preview(table)[30] == 0
+
+
+@pytest.mark.parametrize(
+    ("change", "options", "words"),
+    [
+        (lambda t: t.assign(died=(t["age"] > 60) * 1), {}, "not converged"),
+        (lambda t: t.assign(dose=t["age"] * 2), {}, "not converged"),
+        (lambda t: t.assign(dose=7), {}, "dose is constant"),
+        (lambda t: t, {"iterations": 1}, "not converged"),
+    ],
+)
+def test_a_fit_that_has_not_converged_is_an_error(change, options, words):
+    program = qs.program(lambda t: qs.glm(t, "died", ["age", "dose"], family="binomial", **options), style="pandas")
+    with pytest.raises(InvalidField, match=words):
+        program.preview(change(draw_trial()))
+
+
+def test_an_outcome_with_another_range_is_refused():
+    with pytest.raises(NotOnShares, match="must have only 0 and 1"):
+        qs.program(lambda t: qs.glm(t, "visits", ["age"], family="binomial"), style="pandas").preview(draw_trial())
+
+
+@pytest.mark.parametrize(
+    ("function", "low", "high", "relative", "absolute"),
+    [
+        (lambda x: 1 / x, 0.001, 10**7, 2e-8, 0),
+        (np.sqrt, 0, 10**7, 2e-8, 0),
+        (np.log, 0.001, 10**7, 0, 2e-8),
+        (np.exp, -16, 16, 2e-6, 2e-6),
+        (lambda x: 1 / (1 + np.exp(-x)), -500, 500, 0, 1e-7),
+    ],
+)
+def test_the_functions_on_rows_keep_their_stated_errors(function, low, high, relative, absolute):
+    x = np.unique(np.concatenate([np.linspace(low, high, 50), np.linspace(max(low, -3), 3, 50)]).round(3))
+    table = qs.table({"x": x}, places=3, ranges={"x": (low, high)})
+    found = qs.program(lambda t: function(t["x"])[:, None].sum(1)).preview(table)  # The sum needs the operators.
+    np.testing.assert_allclose(found, function(x), rtol=relative, atol=absolute)

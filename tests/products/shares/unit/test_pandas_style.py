@@ -1,0 +1,148 @@
+"""With `style="pandas"`, a function gives what pandas gives on the same random table, or is refused at its line."""
+
+import os
+
+import numpy as np
+import pandas as pd
+import pytest
+from tests.support.shares.studies import run_split
+
+import quorate.shares as qs
+from quorate.errors import InvalidField, NotOnShares
+
+pytestmark = pytest.mark.slow
+SEED = int(os.environ.get("QUORATE_SEED", "1"))
+
+
+def draw_table(rows):
+    random = np.random.default_rng(SEED)
+    table = pd.DataFrame(
+        {
+            "age": random.integers(18, 90, rows),
+            "weight": random.uniform(40, 120, rows).round(1),
+            "change": random.normal(0, 3, rows).round(2),
+            "arm": random.permutation(np.arange(rows) % 2),
+            "grade": random.permutation(np.arange(rows) % 3 + 1),
+            "site": random.permutation(np.resize(["east", "north", "south"], rows)),
+        }
+    )
+    for name in ("weight", "site"):
+        table.loc[random.choice(rows, rows // 10, replace=False), name] = np.nan
+    return table
+
+
+def classify(x, edges):
+    if isinstance(x, pd.Series):
+        return pd.cut(x, edges, labels=["young", "old"]).astype(object)
+    return qs.cut(x, edges, labels=["young", "old"])
+
+
+NUMBERS = ["age", "weight", "change"]
+ANALYSES = [
+    lambda t: t[NUMBERS].mean(),
+    lambda t: t[NUMBERS].describe(),
+    lambda t: t[NUMBERS].agg(["sum", "var", "sem", "count"]),
+    lambda t: t[NUMBERS].quantile([0.1, 0.95]),
+    lambda t: t[NUMBERS].corr(),
+    lambda t: t[t.arm == 1][["age", "change"]].cov(),
+    lambda t: t.isna().sum()[["weight", "site"]],
+    lambda t: (t["weight"].std(), np.std(t["weight"]), t["weight"].median(), t["weight"].size),
+    lambda t: t[(t["age"] > 40) & ~(t["site"] == "east")]["weight"].describe(),
+    lambda t: t.loc[t["weight"] != 50, "change"].max(),
+    lambda t: t[t["site"].isin(["east", "south"]) | t["weight"].between(60, 80)].shape[0],
+    lambda t: t.dropna().shape[0],
+    lambda t: t["site"].value_counts().sort_index(),
+    lambda t: t["grade"].value_counts(normalize=True).sort_index(),
+    lambda t: t.groupby("site")["weight"].agg(["count", "size", "mean", "std", "min", "median"]),
+    lambda t: t.groupby(["site", "arm"])[["age", "change"]].mean(),
+    lambda t: t.groupby(["grade", "arm"]).size().unstack(),
+    lambda t: t.groupby("arm").agg(n=("weight", "count"), top=("age", "max")),
+    lambda t: t.groupby("arm").agg({"age": "mean", "weight": ["sum", "var"]}),
+    lambda t: t.groupby("arm")["weight"].describe(),
+    lambda t: t.groupby(t["age"] > 50)["change"].quantile(0.3),
+    lambda t: t.groupby(classify(t["age"], [20, 50, 85]))["weight"].mean().sort_index(),
+    lambda t: t.groupby("grade")["age"].mean().idxmax(),
+    lambda t: (t["weight"] + t["change"] * 2).mean(),
+    lambda t: t["weight"].fillna(t["weight"].mean()).var(),
+    lambda t: t["change"].where(t["age"] > 50).mean(),
+    lambda t: t["weight"].mask(t["arm"] == 1, 0).sum(),
+    lambda t: t.assign(x=np.where(t["arm"] == 1, t["weight"], t["age"]))["x"].mean(),
+    lambda t: t["site"].map({"east": 1, "north": 2.5}).mean(),
+    lambda t: np.log(t["age"].clip(lower=1)).mean(),
+    lambda t: (t["weight"] / t["age"].clip(lower=1)).mean(),
+    lambda t: np.sqrt(t["change"].abs()).sum(),
+    lambda t: np.exp(t["change"].clip(-5, 5) / 2).mean(),
+    lambda t: ((t[NUMBERS] - t[NUMBERS].mean()) / t[NUMBERS].std())["weight"].pow(3).mean() + 1,
+    lambda t: t.assign(rank=t["weight"].rank()).groupby("arm")["rank"].sum(),
+    lambda t: t["weight"].corr(t["age"], method="spearman"),
+    lambda t: np.linalg.eigvalsh(t[["age", "change"]].cov()),
+]
+
+
+def assert_same(found, expected):
+    if isinstance(expected, pd.Series | pd.DataFrame):
+        assert [list(axis) for axis in found.axes] == [list(axis) for axis in expected.axes]
+        assert (found.index.names, getattr(found, "name", 0)) == (expected.index.names, getattr(expected, "name", 0))
+    np.testing.assert_allclose(np.asarray(found, float), np.asarray(expected, float), rtol=1e-4)
+
+
+@pytest.mark.parametrize("analysis", ANALYSES, ids=range(len(ANALYSES)))
+def test_one_owner_and_three_owners_get_what_pandas_gives(analysis):
+    table = draw_table(240)
+    expected = analysis(table)
+    assert_same(qs.program(analysis, style="pandas").preview(table), expected)
+    assert_same(run_split(analysis, table), expected)
+
+
+def test_empty_and_single_groups_are_as_in_pandas():
+    table = pd.DataFrame({"group": [0, 0, 3, 4], "x": [1.5, 2.5, 7, np.nan]})
+
+    def analysis(t):
+        return t.groupby("group")["x"].agg(["count", "sum", "mean", "std", "max"])
+
+    assert_same(qs.program(analysis, style="pandas").preview(table), analysis(table))
+
+
+@pytest.mark.parametrize("how", ["inner", "left"])
+@pytest.mark.parametrize("keys", [[7, 3, 90, 41, 5, 12], ["ann", "bo", "Bo", "007", "7", "é"]])
+def test_a_merge_keeps_filters_missing_cells_and_suffixes(how, keys):
+    left = pd.DataFrame({"id": keys[:5], "x": [1, 2, 3, 4, 5], "keep": [1, 1, 1, 0, 1]})
+    right = pd.DataFrame({"id": keys[:0:-1], "x": [10, 20, 30, np.nan, 50], "age": [1, 2, 3, 4, 0]})
+
+    def analysis(a, b):
+        both = a[a["keep"] == 1].merge(b[b["age"] > 0], on="id", how=how)
+        return both[["x_x", "x_y", "age"]].agg(["count", "sum"])
+
+    assert_same(qs.program(analysis, style="pandas").preview(left, right), analysis(left, right))
+
+
+def test_a_repeated_key_is_an_error():
+    program = qs.program(lambda a, b: a.merge(b, on="id")["x"].sum(), style="pandas")
+    with pytest.raises(InvalidField, match="two rows of one table have the same id"):
+        program.preview(pd.DataFrame({"id": [1, 2, 3]}), pd.DataFrame({"id": [5, 2, 5], "x": [1, 2, 3]}))
+
+
+@pytest.mark.parametrize(
+    ("analysis", "words"),
+    [
+        (lambda t: t["age"].apply(str), "formula on whole columns"),
+        (lambda t: t.head(), "single rows"),
+        (lambda t: t["weight"].mean(skipna=False), "skipna"),
+        (lambda t: t[NUMBERS].mean(axis=1), "axis"),
+        (lambda t: t.groupby("arm", dropna=False).size(), "dropna"),
+        (lambda t: t["site"].mean(), "has text"),
+        (lambda t: len(t[t["age"] > 50]), r"shape\[0\]"),
+        (lambda t: (t[t["arm"] == 1]["age"] - t["age"]).sum(), "same rows"),
+        (lambda t: np.median(t["weight"]), "missing cells"),
+        (lambda t: np.log(t["change"]).mean(), "could be 0 or negative"),
+        (lambda t: (t["age"] // 10).mean(), "qs.cut"),
+        (lambda t: pd.concat([t, t]), "qs.concat"),
+        (lambda t: pd.cut(t["age"], [0, 50, 100]), "qs.cut"),
+        (lambda t: t["site"].value_counts()["west"], "west"),
+        (lambda t: t["site"].value_counts().to_csv("counts.csv"), "actual numbers"),
+    ],
+)
+def test_anything_else_is_refused_at_the_line_of_the_user(analysis, words):
+    with pytest.raises(NotOnShares, match=words) as refused:
+        qs.program(analysis, style="pandas").preview(draw_table(30))
+    assert refused.value.field.startswith("test_pandas_style.py, line ")

@@ -1,0 +1,184 @@
+"""An owner's software explains what a study opens, and the operators hide what rests on few rows."""
+
+import math
+
+import numpy as np
+import pandas as pd
+import pytest
+from msgspec.structs import replace
+from tests.support.shares.studies import expect_like, explain, list_owned_columns, propose_study, run_split, run_study
+
+import quorate.shares as qs
+from quorate.errors import BadPlan, InvalidField, RevealingPlan
+from quorate.model.shares.study_outline import OutlineStep
+from quorate.mpc.plans.checker import check
+from quorate.mpc.plans.reference import evaluate
+from quorate.products.shares.client.studies.expansion import expand
+
+ROWS = 60
+PEOPLE = pd.DataFrame(
+    {
+        "id": np.arange(ROWS),
+        "pay": 1000 + np.arange(ROWS) * 37 % 101,
+        "ward": [0] * 30 + [1] * 26 + [2] * 4,
+        "odd": np.arange(ROWS) % 2,
+        "early": (np.arange(ROWS) < 31) * 1,
+    }
+)
+
+
+def test_a_small_group_is_suppressed_and_the_others_are_shown(capfd):
+    found = run_split(lambda t: t.groupby("ward")["pay"].agg(["count", "mean", "max"]), PEOPLE)
+    expected = PEOPLE.groupby("ward")["pay"].agg(["count", "mean", "max"])
+    np.testing.assert_allclose(found[:2], expected[:2])
+    assert found.loc[2].isna().all()
+    assert "the operators suppressed some results" in capfd.readouterr().err
+
+
+@pytest.mark.parametrize(("min_rows", "limit", "is_shown"), [(None, 5, True), (None, 4, False), (8, 7, False)])
+def test_the_minimum_is_exact_and_can_be_raised(min_rows, limit, is_shown):
+    found = run_split(lambda t: t[t["id"] < limit]["pay"].sum(), PEOPLE, min_rows=min_rows)
+    assert found == PEOPLE["pay"][:limit].sum() if is_shown else math.isnan(found)
+
+
+def test_the_operators_open_only_zeros_for_a_suppressed_result():
+    proposed = propose_study(lambda a, b: a[a["id"] == 7]["pay"].sum() + b["id"].sum(), [expect_like(PEOPLE)] * 2)
+    arrays = [PEOPLE[name].to_numpy() for name in ("id", "pay")]
+    one = np.ones(1, int)
+    assert evaluate(check(proposed.plan), [*arrays, one, arrays[0], one])[0] == 0
+
+
+ATTEMPTS = {
+    "a mask": lambda t: (t["pay"] * (t["id"] == 7)).sum(),
+    "an empty mask": lambda t: ((t["id"] == 7) & (t["pay"] > 2000)).sum(),
+    "an offset": lambda t: (1 + t["pay"] * (t["id"] == 7)).sum(),
+    "a choice": lambda t: np.where(t["id"] != 7, 5, t["pay"]).sum(),
+    "the complement": lambda t: (t["pay"] - t["pay"] * (t["id"] != 7)).sum(),
+    "two large masks": lambda t: (t["pay"] * t["early"] * (t["ward"] == 1)).sum(),
+    "two masks and an offset": lambda t: ((t["pay"] * t["early"] + 3) * (t["ward"] == 1)).sum(),
+    "a product of matrices": lambda t: (np.stack([t["pay"] * t["early"], t["pay"]]) @ (t["ward"] == 1))[0],
+    "a peak without comparisons": lambda t: (np.maximum(1 - abs(t["id"] - 7), 0) * t["pay"]).sum(),
+    "a logarithm": lambda t: np.log(1 + t["pay"] * (t["id"] == 7)).sum(),
+    "a maximum": lambda t: (t["pay"] * (t["id"] == 7)).max(),
+    "pairs": lambda t: ((t["pay"] * (t["id"] == 7))[:, None] + t["odd"]).sum(0).mean(),
+    "a summary put back into the rows": lambda t: (t["odd"] + (t["pay"] * (t["id"] == 7)).sum()).mean(),
+    "a comparison afterwards": lambda t: (t["pay"] * (t["id"] == 7)).sum() > 1050,
+    "a comparison at the client": lambda t: np.sqrt((t["pay"] * (t["id"] == 7)).sum()) > 30,
+    "a narrow bin": lambda t: np.histogram(t["id"], [0, 20, 22, 60])[0][1],
+}
+
+
+@pytest.mark.parametrize("name", ATTEMPTS)
+def test_attempts_to_read_one_row_are_suppressed_in_the_style_of_numpy(name):
+    assert math.isnan(run_split(ATTEMPTS[name], PEOPLE, "numpy"))
+
+
+@pytest.mark.parametrize(
+    "attempt",
+    [
+        lambda t: t.groupby("ward")["pay"].sum().sum(),  # pandas would skip the suppressed group
+        lambda t: t[t["pay"].rank() > 58]["id"].mean(),
+        lambda t: t[t["early"] == 1].assign(x=lambda u: u["pay"] * (u["ward"] == 1) + 1)["x"].sum(),
+        lambda t: qs.glm(t.assign(x=(t["id"] == 7) * 1), "pay", ["x"])["coef"]["x"],
+        lambda t: qs.glm(t[t["id"] < 8], "pay", ["id", "pay"])["coef"]["id"],
+    ],
+)
+def test_attempts_are_suppressed_in_the_style_of_pandas(attempt):
+    assert math.isnan(run_split(attempt, PEOPLE))
+
+
+@pytest.mark.parametrize(
+    ("attempt", "words"),
+    [
+        (lambda t: t["pay"] > 1050, "a number for each row"),
+        (lambda t: t["pay"][7] > 1050, "picks single rows"),
+        (lambda t: np.cumsum(t["pay"] > 1050).sum(), "picks single rows"),
+        (lambda t: (t["pay"] > 1050) @ qs.public(np.arange(ROWS) == 7), "picks single rows"),
+        (lambda t: np.argmax(t["pay"]), "picks single rows"),
+        (lambda t: np.concatenate([t["pay"] * (t["id"] == 7)] * 5).sum(), "one table twice"),
+        (lambda t: np.broadcast_to(t["pay"] * (t["id"] == 7), (5, ROWS)).ravel().sum(), "picks single rows"),
+        (lambda t: t["pay"] @ (t["id"][:, None] >= np.arange(50)), "could be solved for the rows"),
+    ],
+)
+def test_what_picks_rows_is_declined(attempt, words):
+    with pytest.raises(RevealingPlan, match=words):
+        run_split(attempt, PEOPLE, "numpy")
+
+
+def test_a_repeated_key_cannot_make_one_person_count_five_times():
+    own = pd.DataFrame({"id": [7] * 5 + [100, 101, 102]})
+    proposed = propose_study(lambda a, b: a.merge(b, on="id")["pay"].sum(), [expect_like(own), expect_like(PEOPLE)])
+    with pytest.raises(InvalidField, match="have the same id"):
+        run_study(proposed, [own, PEOPLE])
+    one = np.ones(1, int)
+    arrays = [own["id"].to_numpy(), one, PEOPLE["id"].to_numpy(), PEOPLE["pay"].to_numpy(), one]
+    assert sorted(map(int, evaluate(check(proposed.plan), arrays)[:-1])) == [0, 3]
+
+
+def test_a_lying_owner_can_still_aim_a_join_as_owners_are_told():
+    own = pd.DataFrame({"id": range(10), "weight": [1] * 7 + [10**6, 1, 1]})
+    expected = [expect_like(own), expect_like(PEOPLE)]
+    proposed = propose_study(lambda a, b: ((m := a.merge(b, on="id"))["pay"] * m["weight"]).sum(), expected)
+    assert run_study(proposed, [own, PEOPLE]) // 10**6 == PEOPLE["pay"][7]
+    assert "join" in explain(proposed).operations
+
+
+def test_the_explanation_names_the_filter_the_groups_and_the_model():
+    left = qs.expect(400, {"person": str, "age": (0, 110), "doses": (0, 3)})
+    right = qs.expect(300, {"person": str, "nights": (0, 99), "died": (0, 1)})
+
+    def study(register, hospital):
+        both = register.merge(hospital, on="person")
+        old = both[both["age"] >= 65]
+        return old.groupby("doses")["nights"].mean(), qs.glm(old, "died", ["age", "doses"], family="binomial")
+
+    found = explain(propose_study(study, [left, right]))
+    text = "\n".join(found.results)
+    assert not found.definitions
+    assert "whether a value occurs twice in a.person or in b.person" in found.results
+    assert (
+        "the number of rows where (in each group of a.doses) and ((a.person matches b.person) and (a.age >= 65))"
+        in text
+    )
+    assert "a logistic regression of matched(b.died) on a.age, a.doses" in text
+
+
+def test_a_study_of_sums_has_no_outline_unless_a_minimum_is_asked_for():
+    expected = [expect_like(PEOPLE)] * 2
+
+    def study(a, b):
+        return a["pay"].sum() + b["pay"].sum()
+
+    assert propose_study(study, expected, "numpy").outline is None
+    assert propose_study(study, expected, "numpy", min_rows=6).outline.min_rows == 6
+
+
+def test_no_damaged_outline_raises_an_internal_error():
+    def study(a, b):
+        both = a.merge(b, on="id")
+        return both.groupby("odd_x")["pay_y"].describe(), np.log(both["pay_x"]).mean()
+
+    proposed = propose_study(study, [expect_like(PEOPLE)] * 2)
+    outline, random = proposed.outline, np.random.default_rng(0)
+    names = [*sorted({step.operation for step in outline.steps}), "rank", "cox", "kaplan_meier", "take", "unknown"]
+    declined = 0
+    for _ in range(60):
+        at = random.integers(len(outline.steps))
+        name, operands, attributes = (
+            outline.steps[at].operation,
+            outline.steps[at].operands,
+            outline.steps[at].attributes,
+        )
+        changed = [
+            OutlineStep(str(random.choice(names)), operands, attributes),
+            OutlineStep(name, tuple(random.integers(0, at + 9, random.integers(0, 4)).tolist()), attributes),
+            OutlineStep(name, operands, tuple(random.choice([-1, 0, 2, 2**62], random.integers(0, 3)).tolist())),
+        ][random.integers(3)]
+        try:
+            expand(
+                replace(outline, steps=(*outline.steps[:at], changed, *outline.steps[at + 1 :])),
+                list_owned_columns(proposed),
+            )
+        except (BadPlan, RevealingPlan):
+            declined += 1
+    assert declined > 30
