@@ -25,6 +25,7 @@ from quorate.model.shares.mpc_owners import DataOwner, OwnersProposal
 from quorate.model.signing.identity import Suite
 from quorate.mpc import field
 from quorate.mpc.plans.circuit import PRIMES
+from quorate.products.shares.client.owners import propose
 from quorate.products.shares.client.owners.noise import epsilon_of_all
 from quorate.products.shares.client.owners.proposal_folder import ProposalFolder, put, signed_by
 from quorate.products.shares.client.owners.proposal_summary import ProposedWork
@@ -53,6 +54,13 @@ def read(folder: Path, proposed: Proposed, least: int = 0) -> dict[str, str]:
     proposal = OwnersProposal(NETWORK, PROPOSER.node_id, owners, *terms)
     put(folder, "proposal", encode(ProposalFile(proposal, sheet, *signed_by(PROPOSER, NETWORK, proposal))))
     return ProposedWork(ProposalFolder(folder, NETWORK)).reading(1).lines
+
+
+@pytest.fixture
+def careless_proposer(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make the proposer's client offer every study as one of sums, without an outline."""
+    monkeypatch.setattr(propose, "sums_in", lambda *_: None)
+    monkeypatch.setattr(propose, "require_closed", lambda _: None)
 
 
 def test_the_words_follow_from_the_plan(tmp_path: Path) -> None:
@@ -86,9 +94,35 @@ HANDING_OVER = {
 
 
 @pytest.mark.parametrize("name", HANDING_OVER)
+@pytest.mark.usefixtures("careless_proposer")
 def test_a_plan_that_hands_over_rows_is_refused(name: str, tmp_path: Path) -> None:
+    proposed = traced(HANDING_OVER[name])
     with pytest.raises(RevealingPlan):
-        read(tmp_path, traced(HANDING_OVER[name]))
+        read(tmp_path, proposed)
+
+
+@pytest.mark.parametrize("name", sorted(HANDING_OVER.keys() - {"high powers"}))
+def test_an_outline_does_not_hand_over_those_rows_either(name: str) -> None:
+    with pytest.raises(RevealingPlan):
+        traced(HANDING_OVER[name])
+
+
+def test_an_owner_reads_the_formulas_and_declines_a_plan_that_differs_from_the_outline(tmp_path: Path) -> None:
+    proposed = traced(lambda x, y: (qs.sum(y > x), y.max()))
+    lines = read(tmp_path, proposed)
+    assert lines["computes"].endswith("The operators suppress each that rests on fewer than 5 rows.")
+    assert lines["result 1"] == "1 number: the number of rows where a.x < b.y"
+    assert lines["result 2"] == "1 number: the quantiles 1 of b.y"
+    assert all(words in lines["reveals"] for words in ("difference between two results", "a maximum", "ONE PERSON"))
+    work = ProposedWork(ProposalFolder(tmp_path, NETWORK))
+    work.require_suppression(5)
+    with pytest.raises(RevealingPlan, match="only below 5 rows, but you demand 10"):
+        work.require_suppression(10)
+    for other in (replace(proposed.outline, min_rows=10), traced(lambda x, y: qs.sum(y < x)).outline):
+        with pytest.raises(BadProposal, match="does not follow from the study's outline"):
+            read(tmp_path, proposed._replace(outline=other))
+    with pytest.raises(RevealingPlan):
+        read(tmp_path, proposed._replace(outline=None))
 
 
 def test_few_rows_few_owners_and_unmatched_rows_are_refused(tmp_path: Path) -> None:
@@ -102,6 +136,7 @@ def test_few_rows_few_owners_and_unmatched_rows_are_refused(tmp_path: Path) -> N
         read(tmp_path, average, least=2)
 
 
+@pytest.mark.usefixtures("careless_proposer")
 def test_a_plan_that_opens_values_or_only_looks_like_an_average_is_refused(tmp_path: Path) -> None:
     average, plain = average_of(["a", "b", "c"], AverageTerms(4, (0, 1))), traced(lambda x, y: qs.sum(y))
     one_vector = replace(average.plan, steps=(PlanStep("concatenate", (2,), (0,)), *average.plan.steps[1:]))
@@ -160,6 +195,7 @@ def test_no_spelling_gets_the_key_as_a_number(name: str, tmp_path: Path) -> None
         read(tmp_path, study._replace(columns=study.columns | {"b": [ProposedColumn(name, 0, ())]}))
 
 
+@pytest.mark.usefixtures("careless_proposer")
 def test_a_small_plan_cannot_fill_the_memory_of_its_reader(tmp_path: Path) -> None:
     ys = qs.expect(ROWS, {f"y{at}": (0, 1) for at in range(60)}, key="id")
     xs = qs.expect(ROWS, {"x": (0, 1)}, key="id")

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Sequence
-from itertools import product
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -14,6 +14,7 @@ from quorate.products.shares.client.frames.summary import record_step
 from quorate.products.shares.client.routines.catalogue import call_routine
 from quorate.products.shares.client.routines.sorted_rows import GROUPS_MAX
 from quorate.products.shares.client.tracing import row_functions
+from quorate.products.shares.client.tracing.arithmetic import product
 from quorate.products.shares.client.tracing.secret import ClientStep, Secret
 
 STATISTICS = ("count", "size", "sum", "mean", "var", "std", "sem", "min", "max", "median", "quantile")
@@ -55,7 +56,7 @@ def group_rows(keys: dict[Any, Cells], rows: Rows) -> Grouping:
     values: list[Any] = [cells.values.value for cells in keys.values()]
     tracing = next(iter(keys.values())).values.tracing
     masks = Secret(tracing, call_routine("groups", values)[0].read_as("b", 1), True)
-    combined = list(product(*labels)) if labels[1:] else labels[0]
+    combined = list(itertools.product(*labels)) if labels[1:] else labels[0]
     return Grouping(masks if keep is None else masks & keep[:, None], combined, list(keys))
 
 
@@ -121,7 +122,12 @@ class Sample:
         return self._rows if mask is None else mask.sum(0)
 
     def _add(self, x: Any) -> Any:
-        return x.sum() if self._used is None else x @ self._used
+        if self._used is None:
+            return x.sum()
+        # A mask makes no value wider, so unlike `@`, this never rounds x.
+        masks: Any = self._used.reshape(self._rows, -1)
+        sums = product("matmul", x.reshape(1, -1).value, masks.value)
+        return Secret(x.tracing, sums, False).reshape(self._used.shape[1:])
 
 
 def _bound(x: Any, low: float, high: float) -> Any:

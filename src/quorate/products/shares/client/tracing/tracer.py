@@ -96,7 +96,7 @@ class SecretTable(LikeAnArray, Mapping[str, Any]):
             matrix = apply("stack", columns, 1)
             rows = get_labels(columns[0])
             return with_labels(matrix, (*rows, tuple(names))) if rows else matrix
-        fix = "index a column or t.matrix(); select rows with @qs.program(style='pandas')"
+        fix = "index a column or t.matrix(); select rows with qs.where(condition, x, 0), or use style='pandas'"
         raise NotOnShares("a secret table can be indexed only by column names", fix=fix)
 
     def __getattr__(self, name: str) -> Any:
