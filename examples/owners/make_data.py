@@ -24,3 +24,11 @@ write("arrears.csv", "customer,late", [(who, dice.choices(["no", "yes"], [4, 1])
 for name, count in (("cases_a.csv", 80), ("cases_b.csv", 120)):
     kinds = dice.choices(["no", "yes"], k=count)
     write(name, "amount,mediated", [(dice.randint(5_000, 90_000 if one == "yes" else 140_000), one) for one in kinds])
+
+residents = [(f"R-{dice.getrandbits(32):08x}", dice.randint(40, 95), dice.randint(0, 2)) for _ in range(320)]
+stays = [
+    (who, dice.randint(1, 20 - 4 * doses), int(dice.random() < age / 180 - 0.12 * doses))
+    for who, age, doses in residents[:240]
+]
+write("vaccinations.csv", "person,age,doses", residents[20:])
+write("stays.csv", "person,nights,died", stays)

@@ -9,8 +9,8 @@
 
     older.run(qs.table("patients.csv"), 65)
 
-docs/guides/privacy/shares.md is the guide, and docs/guides/privacy/owners.md that for the tables of several owners. The
-code is in `products/shares/`.
+docs/guides/privacy/shares.md is the guide, and docs/guides/privacy/owners.md that for the tables of several owners.
+docs/guides/privacy/studies.md has joins and regressions. The code is in `products/shares/`.
 """
 
 from quorate.errors import MissingExtra

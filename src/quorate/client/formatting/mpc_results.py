@@ -12,12 +12,29 @@ PLACES = 6  # the decimal places shown of a float, or its significant digits if 
 
 def plain_value(value: Any) -> Any:
     """Convert a value to JSON types. NaN and infinity become None, because JSON cannot represent them."""
+    if _is_from_pandas(value):
+        value = dict(value.iterrows() if value.ndim > 1 else value.items())
     value = value.tolist() if hasattr(value, "tolist") else value
     if isinstance(value, dict):
         return {str(name): plain_value(item) for name, item in value.items()}
     if isinstance(value, list | tuple):
         return [plain_value(item) for item in value]
     return None if isinstance(value, float) and not math.isfinite(value) else value
+
+
+def _is_from_pandas(value: Any) -> bool:
+    return hasattr(value, "to_string") and hasattr(value, "index")
+
+
+def format_value(value: Any) -> str:
+    """Return a program's value as text. The objects of pandas among its parts are printed as tables."""
+    if _is_from_pandas(value):
+        return str(value.to_string())
+    if isinstance(value, dict) and any(map(_is_from_pandas, value.values())):
+        return "\n\n".join(f"{name}\n{format_value(part)}" for name, part in value.items())
+    if isinstance(value, list | tuple) and any(map(_is_from_pandas, value)):
+        return "\n\n".join(map(format_value, value))
+    return "\n".join(value_lines(plain_value(value)))
 
 
 def value_lines(value: Any) -> Iterator[str]:

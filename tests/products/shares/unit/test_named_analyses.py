@@ -3,9 +3,12 @@
 import os
 import warnings
 
+import pytest
+
+pytest.importorskip("pandas", reason="needs the packages of guests")
+
 import numpy as np
 import pandas as pd
-import pytest
 from scipy import stats
 from tests.support.shares.studies import run_split
 

@@ -2,12 +2,16 @@
 
 import os
 
+import pytest
+
+pytest.importorskip("pandas", reason="needs the packages of guests")
+
 import numpy as np
 import pandas as pd
-import pytest
 from tests.support.shares.studies import run_split
 
 import quorate.shares as qs
+from quorate.client.formatting.mpc_results import format_value, plain_value
 from quorate.errors import InvalidField, NotOnShares
 
 pytestmark = pytest.mark.slow
@@ -146,3 +150,12 @@ def test_anything_else_is_refused_at_the_line_of_the_user(analysis, words):
     with pytest.raises(NotOnShares, match=words) as refused:
         qs.program(analysis, style="pandas").preview(draw_table(30))
     assert refused.value.field.startswith("test_pandas_style.py, line ")
+
+
+def test_the_commands_print_tables_with_their_labels():
+    table = pd.DataFrame({"n": [3, 4], "mean": [1.5, np.nan]}, ["east", "west"])
+    assert plain_value((table, table["n"])) == [
+        {"east": {"n": 3, "mean": 1.5}, "west": {"n": 4, "mean": None}},
+        {"east": 3, "west": 4},
+    ]
+    assert format_value((table, 7)).split() == ["n", "mean", "east", "3", "1.5", "west", "4", "NaN", "7"]

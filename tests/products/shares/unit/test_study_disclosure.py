@@ -2,9 +2,12 @@
 
 import math
 
+import pytest
+
+pytest.importorskip("pandas", reason="needs the packages of guests")
+
 import numpy as np
 import pandas as pd
-import pytest
 from msgspec.structs import replace
 from tests.support.shares.studies import expect_like, explain, list_owned_columns, propose_study, run_split, run_study
 
@@ -15,6 +18,7 @@ from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.reference import evaluate
 from quorate.products.shares.client.studies.expansion import expand
 
+pytestmark = pytest.mark.slow
 ROWS = 60
 PEOPLE = pd.DataFrame(
     {

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 from quorate.cli.jobs.run_summary import operators_line
 from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.terminal import render
-from quorate.client.formatting.mpc_results import plain_value, value_lines
+from quorate.client.formatting.mpc_results import format_value, plain_value
 from quorate.client.results.result import Result
 from quorate.model.shares.mpc_session import TWO_CAN_READ
 
@@ -48,4 +48,4 @@ def print_value(value: Any, output: OutputOptions, about: dict[str, Any]) -> Non
     if output.json:
         render.say_json({**about, "value": plain_value(value)})
     else:
-        render.say("\n".join(value_lines(plain_value(value))))
+        render.say(format_value(value))
