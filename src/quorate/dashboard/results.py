@@ -15,7 +15,7 @@ from typing import NamedTuple
 import msgspec
 
 from quorate.client.client import Client
-from quorate.client.formatting.mpc_results import plain_value, value_lines
+from quorate.client.formatting.mpc_results import format_value
 from quorate.client.formatting.units import file_size, readable
 from quorate.client.models.formatting import shown_outputs
 from quorate.client.models.results import ModelResult
@@ -173,7 +173,7 @@ def error_in(log: str) -> str:
 def output_of(job: JobView, result: Result) -> bytes:
     """Return the program's output. Each run of an array starts on a new line."""
     if tier_in_view(job.privacy).is_joint:
-        return "".join(f"{line}\n" for line in value_lines(plain_value(result.value()))).encode()
+        return f"{format_value(result.value())}\n".encode()
     if job.output_media == CALL_OUTCOME and result.ok:
         return "".join(f"{one}\n" for one in result.call().results).encode()
     if result.unchecked:

@@ -24,8 +24,8 @@ def check_ranges(peers: Peers, gates: Sequence[Gate], inputs: Sequence[Residues]
     """Return the inputs of these `check_range` gates unchanged. Raises OutOfRange for the first one that is not."""
     vectors = [field.joined([x]) for x in inputs]
     for batch in batch_range_checks(gates):
-        pieces = [vectors[piece.index][:, piece.start : piece.start + piece.size] for piece in batch]
-        _check_batch(peers, [gates[piece.index] for piece in batch], pieces)
+        pieces = [vectors[piece.gate][:, piece.start : piece.start + piece.size] for piece in batch]
+        _check_batch(peers, [gates[piece.gate] for piece in batch], pieces)
     return [PendingShare(x) for x in inputs]
 
 
@@ -37,7 +37,7 @@ def _check_batch(peers: Peers, gates: list[Gate], pieces: list[Residues]) -> Non
     too_wide = _test_widths(peers, masked)
     mirrored = [_subtract_from(gate.high - gate.low, value) for gate, value in zip(gates, masked, strict=True)]
     outside = [field.total(sign.residues, 1) for sign in negative(peers, [*masked, *mirrored], 1)]
-    verdicts = peers.open(*check(peers, [PendingShare(field.joined([*too_wide, *outside]))]))
+    verdicts = peers.open(check(peers, [PendingShare(field.joined([*too_wide, *outside]))])[0])
     _require_valid(gates, verdicts.reshape(3, len(gates)).any(axis=0))
 
 

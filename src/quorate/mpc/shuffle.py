@@ -41,7 +41,7 @@ class ShuffledPositions:
         columns = [positions[:, :, None], *([] if rows is None else [rows])]
         shuffled = _shuffle(peers, np.concatenate(columns, axis=2), self._turns)
         hidden = PendingShare(np.ascontiguousarray(shuffled[:, :, 0]))
-        self._opened = peers.open(*check(peers, [hidden]))[0].astype(np.intp)
+        self._opened = peers.open(check(peers, [hidden])[0])[0].astype(np.intp)
         self.rows = shuffled[:, _invert(self._opened), 1:]
 
     def move_back(self, rows: Residues) -> Residues:

@@ -106,7 +106,7 @@ class _Tally:
     def open(self, gates: list[Gate]) -> None:
         checked = [gate for gate in gates if gate.kind == "check_range"]
         for batch in batch_range_checks(checked):
-            self.check_ranges([(piece.size, checked[piece.index].attributes[0]) for piece in batch])
+            self.check_ranges([(piece.size, checked[piece.gate].attributes[0]) for piece in batch])
         if masked := [gate for gate in gates if gate.kind in ("shift", "negative")]:
             self.masked(masked)
         for gate in gates:

@@ -91,9 +91,9 @@ def order_of(circuit: Circuit) -> GateOrder:
 
 
 class InputPiece(NamedTuple):
-    """`size` elements from `start` of the flattened operand of the gate at `index`."""
+    """`size` elements from `start` of the flattened operand of the gate with this index."""
 
-    index: int
+    gate: int
     start: int
     size: int
 

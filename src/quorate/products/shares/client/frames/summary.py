@@ -48,7 +48,7 @@ def record_step(name: str, *arguments: Any, gap: bool = False) -> Any:
     except (ValueError, TypeError, LookupError, AttributeError) as error:
         message = f"pandas cannot do that with this summary: {type(error).__name__}: {error}"
         raise NotOnShares(message[:300], fix="correct the call") from None
-    found = Summary(ClientStep(name, arguments, {}, (), "O", name), sample)
+    found: Any = Summary(ClientStep(name, arguments, {}, (), "O", name), sample)
     return tuple(found[at] for at in range(len(sample))) if isinstance(sample, tuple) else found
 
 

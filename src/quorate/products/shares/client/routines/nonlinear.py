@@ -49,7 +49,7 @@ def _interpolate(curve: str) -> list[Fraction]:
     for node in nodes:
         basis = [Fraction(_CURVES[curve](_EXACT.divide(1500 + node, 1000)))]
         for other in (other for other in nodes if other != node):
-            pairs = zip([0, *basis], [*basis, 0], strict=True)
+            pairs = zip([Fraction(0), *basis], [*basis, Fraction(0)], strict=True)
             basis = [Fraction(1000 * raised - other * kept, node - other) for raised, kept in pairs]
         total = [so_far + term for so_far, term in zip(total, basis, strict=True)]
     return total

@@ -199,7 +199,7 @@ class Suppression:
         for at, one in enumerate(given):
 
             def count(mask: Fixed, at: int = at) -> Fixed:
-                first, *others = *masks[:at], mask, *masks[at + 1 :]
+                first, *others = (mask if other == at else own for other, own in enumerate(masks))
                 return first.step(step.operation, *others, attributes=step.attributes)  # type: ignore[arg-type]
 
             doubts += self._doubt(count(masks[at]))

@@ -74,7 +74,7 @@ def _match_sigmoid(divisor: Secret) -> Any:
 
 
 def _divide(x: Any, y: Any) -> Secret:
-    dividend = x.value if isinstance(x, Secret) else scaled_of(y.tracing.recording, x)
+    dividend: Any = x.value if isinstance(x, Secret) else scaled_of(y.tracing.recording, x)
     quotient = row_functions.divide(dividend, y.value, _choose_check(y))
     return Secret(y.tracing, quotient, any(one.raw for one in secrets_in((x, y))))
 

@@ -422,8 +422,8 @@ def _dispatch(name: str, arguments: tuple[Any, ...], keywords: dict[str, Any]) -
     secrets = secrets_in((arguments, keywords))
     if name in ON_CLIENT and any(isinstance(x.value, ClientStep) for x in secrets):
         return on_client(name, arguments, keywords)
-    if (found := _find_by_sorting(name, arguments, keywords)) is not None:
-        return found
+    if (quantiles_of_rows := _find_by_sorting(name, arguments, keywords)) is not None:
+        return quantiles_of_rows
     if name in COMPOSED:
         return COMPOSED[name](*arguments, **keywords)
     if name in ON_SHARES and (found := _on_shares(name, arguments, keywords, secrets[0].tracing.recording)):
