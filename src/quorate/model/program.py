@@ -24,6 +24,7 @@ CONTAINER = "container"
 PINNED_CONTAINER = "pinned_container"
 CONTAINER_KINDS = (CONTAINER, PINNED_CONTAINER)
 NATIVE = "native"
+PLAN = "plan"
 FUNCTION = "function"
 REPEATABLE: Final = "repeatable"  # a value of `Program.profile`
 LINKED = "wasm:linked"
@@ -100,7 +101,7 @@ class Program(Value, frozen=True, tag="program"):
     @property
     def needs_study_gates(self) -> bool:
         """Whether the program is a plan that checks ranges or sorts, which older providers cannot run."""
-        return (self.kind, self.entry) == ("plan", STUDY_ENTRY)
+        return self.kind == PLAN and self.entry == STUDY_ENTRY
 
     @property
     def may_split(self) -> bool:

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-pytest.importorskip("numpy", reason="needs the extra shares")
+pytest.importorskip("pandas", reason="needs the packages of guests")
 pytest.importorskip("pyarrow", reason="needs the extra shares")
 
 import numpy as np
@@ -19,6 +19,8 @@ from quorate.errors import BadTable, OwnerRange, RowsNotAligned
 from quorate.products.shares.client.owners.inputs import OwnNumbers, numbers_of
 from quorate.tables import Column, DataTable, aligned, table
 from quorate.tables.frame_columns import IDENTIFIER_BITS, read_column, read_identifiers
+
+pytestmark = pytest.mark.slow
 
 SALT = bytes(range(32))
 PEOPLE = {

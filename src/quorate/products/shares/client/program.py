@@ -27,6 +27,7 @@ from quorate.model.shares.mpc_session import TWO_CAN_READ
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.reference import evaluate
 from quorate.products.shares.client.drafts import PlanOptions, draft_of
+from quorate.products.shares.client.frames.frame import open_frame
 from quorate.products.shares.client.functions import whole_number
 from quorate.products.shares.client.sessions.postprocessing import finished
 from quorate.products.shares.client.tracing.secret import TRACING
@@ -115,6 +116,10 @@ def program(
     return functools.partial(SharesProgram, options=options) if function is None else SharesProgram(function, options)
 
 
+def choose_tracing(options: Mapping[str, Any]) -> TraceOptions:
+    return TraceOptions(options.get("places"), open_frame if options.get("style") == "pandas" else None)
+
+
 def _print_operators(job: str, operators: Sequence[str]) -> None:
     if operators:
         who = f"{len(operators)} operators compute job {job[:12]}: {', '.join(operators)}."
@@ -196,7 +201,7 @@ class SharesProgram:
             The recording. Its `plan` is everything that the operators see of the function and of the data.
         """
         options, own = self._split(keywords)
-        return trace(self._function, arguments, own, TraceOptions(options.get("places"), options.get("style", "numpy")))
+        return trace(self._function, arguments, own, choose_tracing(options))
 
     def preview(self, /, *arguments: Any, **keywords: Any) -> Any:
         """Compute the value with plain numpy on this machine. This needs no network and costs nothing.

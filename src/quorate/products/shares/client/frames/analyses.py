@@ -15,11 +15,11 @@ from quorate.model.shares.study_outline import ATTRIBUTES_MAX
 from quorate.products.shares.client.frames.frame import SecretFrame
 from quorate.products.shares.client.frames.statistics import as_mask, group_rows, require_numbers
 from quorate.products.shares.client.frames.summary import record_step
-from quorate.products.shares.client.routines.catalogue import ITERATIONS_MAX, call_routine
-from quorate.products.shares.client.routines.newton import fit_into_unit
 from quorate.products.shares.client.sessions.postprocessing import fraction_of
 from quorate.products.shares.client.tracing.arithmetic import coarse
 from quorate.products.shares.client.tracing.recorder import Scaled
+from quorate.products.shares.client.tracing.routines.catalogue import ITERATIONS_MAX, call_routine
+from quorate.products.shares.client.tracing.routines.newton import SCALE_BITS, fit_into_unit
 from quorate.products.shares.client.tracing.row_functions import to_binary_point
 from quorate.products.shares.client.tracing.secret import Secret
 
@@ -70,7 +70,7 @@ class _Data:
         placings = []
         for x in covariates.values():
             low, bits = fit_into_unit(x.gate.low, x.gate.high)
-            placings.append((float(low * x.unit), float(2**bits * x.unit)))
+            placings.append((float(low * x.unit), float(2**bits * x.unit), 1 << SCALE_BITS))
         return record_step("fit table", self.open(found), placings, names, level, gap=True)
 
 

@@ -11,7 +11,7 @@ import numpy as np
 from quorate.errors import NotOnShares
 from quorate.products.shares.client.frames.sources import Cells, LazyColumn, Rows, both
 from quorate.products.shares.client.frames.statistics import as_mask
-from quorate.products.shares.client.routines.catalogue import call_routine
+from quorate.products.shares.client.tracing.routines.catalogue import call_routine
 from quorate.products.shares.client.tracing.secret import Secret
 
 

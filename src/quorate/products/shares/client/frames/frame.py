@@ -19,14 +19,19 @@ from quorate.products.shares.client.frames.series import (
     count_public_rows,
     filter_rows,
 )
-from quorate.products.shares.client.frames.sources import Cells, ColumnSource, LazyColumn, Rows
+from quorate.products.shares.client.frames.sources import Cells, ColumnSource, LazyColumn, Rows, TableSource
 from quorate.products.shares.client.frames.statistics import compute_covariances, group_rows
 from quorate.products.shares.client.frames.summary import Summary, record_step
 from quorate.products.shares.client.sessions.postprocessing import import_pandas_results
 from quorate.products.shares.client.tracing.secret import LikePandas, Secret, apply, shared
+from quorate.tables import DataTable
 
 
-def open_frame(source: ColumnSource) -> SecretFrame:
+def open_frame(argument: Any) -> Any:
+    """Return a program's argument as a SecretFrame if it is a table, and otherwise unchanged."""
+    source = TableSource(argument) if isinstance(argument, DataTable) else argument
+    if not isinstance(source, ColumnSource):
+        return argument
     import_pandas_results()  # If pandas is missing, that must be known before a job is paid.
 
     def read(name: str) -> Cells:

@@ -54,5 +54,8 @@ class WithoutRows(LikePandas):
 
     __bool__ = __array__ = __float__ = __int__ = __str__ = __format__ = _refuse
 
+    def as_array(self) -> Any:
+        self._refuse()
+
     def __getattr__(self, name: str) -> Any:
         raise AttributeError(name) from None if name.startswith("_") else unavailable(name)

@@ -14,8 +14,8 @@ from quorate.products.shares.client.frames.refusals import WithoutRows, checks_o
 from quorate.products.shares.client.frames.sources import Cells, Rows, both
 from quorate.products.shares.client.frames.statistics import Sample, as_mask, group_rows, require_numbers
 from quorate.products.shares.client.frames.summary import Summary, record_step
-from quorate.products.shares.client.routines.catalogue import call_routine
 from quorate.products.shares.client.tracing.arithmetic import coarse
+from quorate.products.shares.client.tracing.routines.catalogue import call_routine
 from quorate.products.shares.client.tracing.secret import LikePandas, Secret, apply
 
 OPERATORS = {

@@ -11,10 +11,10 @@ import numpy as np
 from quorate.errors import NotOnShares
 from quorate.products.shares.client.frames.sources import Cells, Rows, both
 from quorate.products.shares.client.frames.summary import record_step
-from quorate.products.shares.client.routines.catalogue import call_routine
-from quorate.products.shares.client.routines.sorted_rows import GROUPS_MAX
 from quorate.products.shares.client.tracing import row_functions
 from quorate.products.shares.client.tracing.arithmetic import product
+from quorate.products.shares.client.tracing.routines.catalogue import call_routine
+from quorate.products.shares.client.tracing.routines.sorted_rows import GROUPS_MAX
 from quorate.products.shares.client.tracing.secret import ClientStep, Secret
 
 STATISTICS = ("count", "size", "sum", "mean", "var", "std", "sem", "min", "max", "median", "quantile")

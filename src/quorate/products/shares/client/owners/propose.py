@@ -40,12 +40,12 @@ from quorate.products.shares.client.owners.inputs import AVERAGE_PLACES
 from quorate.products.shares.client.owners.noise import DEVIATIONS_OF_ROOM, own_deviation
 from quorate.products.shares.client.owners.proposal_folder import PROPOSAL, FolderName, ProposalFolder, put, signed_by
 from quorate.products.shares.client.owners.proposal_summary import ROUNDS_TO_INTEGERS, ProposedWork, require_min_rows
-from quorate.products.shares.client.program import SharesProgram
+from quorate.products.shares.client.program import SharesProgram, choose_tracing
 from quorate.products.shares.client.sessions.postprocessing import Earlier, packed
 from quorate.products.shares.client.studies.expansion import expand
 from quorate.products.shares.client.studies.operations import OwnedColumn
 from quorate.products.shares.client.studies.stand_ins import ExpectedTable, StandIn
-from quorate.products.shares.client.tracing.tracer import Traced, TraceOptions, trace
+from quorate.products.shares.client.tracing.tracer import Traced, trace
 from quorate.tables import Column, column_of
 from quorate.tables.fixed_point import FOUND_PLACES_MAX
 
@@ -119,7 +119,7 @@ class _Study:
         """Return the recording, and the columns that it uses by their number in it, in the order of their owners."""
         tables = {name: one if self.style == "pandas" else one.table for name, one in self._stand_ins.items()}
         rows = min((one.rows for one in self._stand_ins.values() if one.rows > 1), default=1) if min_rows else 0
-        options = TraceOptions(self._program.stated.get("places"), self.style, min_rows, rows)
+        options = choose_tracing(self._program.stated)._replace(min_rows=min_rows, study_rows=rows)
         traced = trace(self._program.__wrapped__, (), tables, options)  # type: ignore[attr-defined]
         numbers = {id(array): at for at, array in enumerate(traced.arrays)}
         used = {}

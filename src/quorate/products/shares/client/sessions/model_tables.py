@@ -14,7 +14,6 @@ import pandas as pd
 from scipy import stats
 
 from quorate.errors import InvalidField
-from quorate.products.shares.client.routines.newton import SCALE_BITS
 from quorate.products.shares.client.sessions.postprocessing import ON_CLIENT
 
 SCORE_CHANGE_MAX = 3e-4
@@ -61,14 +60,15 @@ def _tabulate_fit(
     opened: Sequence[Any], placings: Sequence[Sequence[float]], names: Sequence[str], level: float
 ) -> Any:
     """`opened` has the results of a routine that uses Newton's method. Each covariate was first mapped to the interval
-    from 0 to 1, and `placings` has the offset and the width of that map."""
+    from 0 to 1, and `placings` has the offset and the width of that map, and the scale of a constant covariate."""
     coefficients, gradient, information, centres, scales, is_clamped = map(np.asarray, opened)
     if np.isnan(information).any():
         return _tabulate_gaps(names)
     has_intercept = len(names) > len(placings)
     field = "glm" if has_intercept else "cox"
     information = (information + information.T) / 2
-    if (scales == 1 << SCALE_BITS).any():
+    offsets, widths, largest_scales = np.transpose(placings)
+    if (scales == largest_scales).any():
         message = f"{names[has_intercept + int(scales.argmax())]} is constant, or varies too little within its range"
         raise InvalidField(message, field=field, fix="omit that covariate, or declare a narrower range for it")
     covariance = _invert(information, field)
@@ -76,7 +76,6 @@ def _tabulate_fit(
     change = step @ gradient.ravel() / np.diagonal(information).mean()
     if is_clamped or not (change < SCORE_CHANGE_MAX**2 and abs(step).max() < STEP_MAX):
         raise _describe_divergence(field)
-    offsets, widths = np.transpose(placings)
     back = np.diag([*[1.0] * has_intercept, *(scales / widths)])
     if has_intercept:
         back[0, 1:] = -(offsets / widths + centres) * scales

@@ -18,14 +18,14 @@ from quorate.model.job_parts.mpc_plan import Plan
 from quorate.model.shares.study_outline import OutlineStep, StudyOutline
 from quorate.mpc.plans.arrays import constant_array
 from quorate.mpc.plans.several_owners import owned_plan
-from quorate.products.shares.client.routines.catalogue import ROUTINES
-from quorate.products.shares.client.routines.fixed import Fixed
 from quorate.products.shares.client.studies import formulas, layouts
 from quorate.products.shares.client.studies.formulas import Described, Formula, Glossary
 from quorate.products.shares.client.studies.layouts import Layout
 from quorate.products.shares.client.studies.operations import KNOWN, MODELS, OwnedColumn, require
 from quorate.products.shares.client.studies.suppression import Guard, Guarded, Suppression, guard_rows, reveal
 from quorate.products.shares.client.tracing.recorder import Recording
+from quorate.products.shares.client.tracing.routines.catalogue import ROUTINES
+from quorate.products.shares.client.tracing.routines.fixed import Fixed
 
 RESULTS_MAX = 200
 """An owner could not review more formulas."""

@@ -14,10 +14,10 @@ from quorate.model.job_parts.mpc_plan import PlanConstant
 from quorate.model.shares.study_outline import OutlineStep
 from quorate.mpc.plans.arrays import constant_array
 from quorate.mpc.plans.circuit import Gate
-from quorate.products.shares.client.routines.catalogue import ARGUMENT_POINT
-from quorate.products.shares.client.routines.fixed import Fixed
 from quorate.products.shares.client.studies.layouts import Layout
 from quorate.products.shares.client.studies.operations import MODELS, MOVES, SUMS, OwnedColumn, require
+from quorate.products.shares.client.tracing.routines.catalogue import ARGUMENT_POINT
+from quorate.products.shares.client.tracing.routines.fixed import Fixed
 
 INLINE_CHARACTERS_MAX = 160
 """A longer formula gets a name, and a line of its own."""

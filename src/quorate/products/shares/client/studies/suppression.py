@@ -11,9 +11,9 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple, TypeAlias
 
 from quorate.model.shares.study_outline import OutlineStep
-from quorate.products.shares.client.routines.fixed import Fixed, concatenate
 from quorate.products.shares.client.studies.layouts import Layout
 from quorate.products.shares.client.studies.operations import ELEMENTWISE, MODELS, MOVES, SUMS, require
+from quorate.products.shares.client.tracing.routines.fixed import Fixed, concatenate
 
 ROWS_PER_COEFFICIENT = 3
 """With fewer rows, a model's coefficients come close to describing single ones."""

@@ -14,12 +14,12 @@ from typing import TypeAlias
 
 from quorate.errors import BadPlan, NotOnShares
 from quorate.model.shares.study_outline import ATTRIBUTES_MAX
-from quorate.products.shares.client.routines.catalogue import ARGUMENT_POINT, call_routine
-from quorate.products.shares.client.routines.fixed import ROUNDED_BITS_MAX
-from quorate.products.shares.client.routines.nonlinear import ARGUMENT_BITS_MAX, EXP_ARGUMENT_MAX
 from quorate.products.shares.client.sessions.postprocessing import fraction_of
 from quorate.products.shares.client.tracing.arithmetic import coarse, drop_bits, negative, times, where
 from quorate.products.shares.client.tracing.recorder import Scaled
+from quorate.products.shares.client.tracing.routines.catalogue import ARGUMENT_POINT, call_routine
+from quorate.products.shares.client.tracing.routines.fixed import ROUNDED_BITS_MAX
+from quorate.products.shares.client.tracing.routines.nonlinear import ARGUMENT_BITS_MAX, EXP_ARGUMENT_MAX
 
 Check: TypeAlias = Callable[[Scaled, str], None] | None
 """Makes the job's result an error with this message if any element of the secret is 1."""

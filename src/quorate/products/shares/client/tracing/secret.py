@@ -6,6 +6,7 @@ otherwise a step that the client computes after they have finished.
 
 from __future__ import annotations
 
+import abc
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass, field
@@ -135,11 +136,12 @@ def _refused(*words: str) -> Callable[..., Any]:
     return refuse
 
 
-class LikePandas:
+class LikePandas(abc.ABC):
     """The base of the objects of `style="pandas"`. The numpy functions on secrets take them as arrays, if they can."""
 
+    @abc.abstractmethod
     def as_array(self) -> Any:
-        raise NotImplementedError
+        """Return the object as a secret array, or as itself if the client builds it. Raises NotOnShares."""
 
 
 class ClientObject(LikePandas):

@@ -18,8 +18,6 @@ from quorate.guest.values import NoPlainValue
 from quorate.model.job_parts.mpc_plan import Plan
 from quorate.model.serialization.codec import encode
 from quorate.model.shares.study_outline import StudyOutline
-from quorate.products.shares.client.frames.frame import open_frame
-from quorate.products.shares.client.frames.sources import ColumnSource, TableSource
 from quorate.products.shares.client.sessions.postprocessing import Earlier, packed
 from quorate.products.shares.client.tracing import refusals
 from quorate.products.shares.client.tracing.arithmetic import bits_for
@@ -120,7 +118,8 @@ class TraceOptions(NamedTuple):
     `study_rows` rows."""
 
     places: int | None = None
-    style: str = "numpy"
+    open_frame: Callable[[Any], Any] | None = None
+    """For `style="pandas"`: turns a table into one with the meaning of pandas, and returns anything else unchanged."""
     min_rows: int = 0
     study_rows: int = 0
 
@@ -142,7 +141,7 @@ def trace(
     except (BadPlan, NotOnShares, SecretInPython, AttributeError, ValueError, TypeError) as error:
         # The real error may be the cause: numpy wraps some errors, and `hasattr` needs an AttributeError.
         refusal = error.__cause__ if isinstance(error, AttributeError | ValueError) else error
-        if options.style == "pandas" and isinstance(error, TypeError) and _is_from_pandas(error):
+        if options.open_frame and isinstance(error, TypeError) and _is_from_pandas(error):
             refusal = refusals.from_pandas()
         if not isinstance(refusal, BadPlan | NotOnShares | SecretInPython):
             raise
@@ -210,7 +209,7 @@ def _read(argument: Any, name: str, options: TraceOptions) -> Any:
     def read(value: Any) -> Any:
         if isinstance(value, np.generic) or not hasattr(value, "__array__"):
             return value
-        if options.style == "pandas" and hasattr(value, "to_frame"):
+        if options.open_frame and hasattr(value, "to_frame"):
             return _SeriesArgument(read(value.to_frame(str(value.name or name))))
         if hasattr(value, "columns") or getattr(getattr(value, "dtype", None), "names", None):
             return table(value, places=_places_of(value, places))
@@ -241,14 +240,14 @@ def _places_of(frame: Any, places: int | None) -> dict[str, int]:
     return {name: places for name, cells in floats.items() if (cells.round(FOUND_PLACES_MAX) != cells).any()}
 
 
-def _stand_in(value: Any, style: str) -> Any:
+def _stand_in(value: Any, open_frame: Callable[[Any], Any] | None) -> Any:
+    if open_frame and isinstance(value, _SeriesArgument):
+        return open_frame(value.table)[next(iter(value.table))]
+    if open_frame and (frame := open_frame(value)) is not value:
+        return frame
     match value:
         case DataTable():
-            return open_frame(TableSource(value)) if style == "pandas" else SecretTable(value)
-        case ColumnSource():
-            return open_frame(value)
-        case _SeriesArgument():
-            return open_frame(TableSource(value.table))[next(iter(value.table))]
+            return SecretTable(value)
         case _TruthValues():
             return shared(value.column).astype(bool)
         case PublicValue():
@@ -274,7 +273,7 @@ def _trace_once(
     tracing = Tracing(Recording(fraction_bits), promote, options.study_rows)
     before = TRACING.set(tracing)
     try:
-        arguments, keywords = mapped((call.args, call.kwargs), lambda value: _stand_in(value, options.style))
+        arguments, keywords = mapped((call.args, call.kwargs), lambda value: _stand_in(value, options.open_frame))
         result = mapped(function(*arguments, **keywords), shared)
     finally:
         TRACING.reset(before)

@@ -10,11 +10,18 @@ from fractions import Fraction
 
 import numpy as np
 
-from quorate.products.shares.client.routines import newton
-from quorate.products.shares.client.routines.fixed import Fixed, concatenate, multiply_rounded, stack_columns
-from quorate.products.shares.client.routines.newton import Covariates, Derivatives, Limits, Problem
-from quorate.products.shares.client.routines.nonlinear import EXP_ARGUMENT_MAX, divide, exp, log, reciprocal, sigmoid
-from quorate.products.shares.client.routines.sorted_rows import LaterRows
+from quorate.products.shares.client.tracing.routines import newton
+from quorate.products.shares.client.tracing.routines.fixed import Fixed, concatenate, multiply_rounded, stack_columns
+from quorate.products.shares.client.tracing.routines.newton import Covariates, Derivatives, Limits, Problem
+from quorate.products.shares.client.tracing.routines.nonlinear import (
+    EXP_ARGUMENT_MAX,
+    divide,
+    exp,
+    log,
+    reciprocal,
+    sigmoid,
+)
+from quorate.products.shares.client.tracing.routines.sorted_rows import LaterRows
 
 _COX_SCORE_MAX = 8
 _RISK_MIN = Fraction(1, 256)

@@ -13,7 +13,7 @@ from typing import NamedTuple
 import numpy as np
 
 from quorate.mpc.plans.gate_rules import require
-from quorate.products.shares.client.routines.fixed import Fixed, concatenate
+from quorate.products.shares.client.tracing.routines.fixed import Fixed, concatenate
 
 GROUPS_MAX = 1024
 

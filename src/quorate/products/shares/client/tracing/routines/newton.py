@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 import numpy as np
 
-from quorate.products.shares.client.routines.fixed import Fixed, count_halvings, multiply_rounded, stack_columns
-from quorate.products.shares.client.routines.nonlinear import divide
+from quorate.products.shares.client.tracing.routines.fixed import Fixed, count_halvings, multiply_rounded, stack_columns
+from quorate.products.shares.client.tracing.routines.nonlinear import divide
 
 COVARIATE_POINT = 26
 SCALE_BITS = 16

@@ -15,7 +15,7 @@ from functools import cache
 from typing import NamedTuple
 
 from quorate.mpc.plans.gate_rules import require
-from quorate.products.shares.client.routines.fixed import Fixed, multiply_rounded
+from quorate.products.shares.client.tracing.routines.fixed import Fixed, multiply_rounded
 
 POINT = 30
 ARGUMENT_BITS_MAX = 34

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from quorate.products.shares.client.routines.fixed import Fixed, multiply_rounded
-from quorate.products.shares.client.routines.nonlinear import divide, log, reciprocal
-from quorate.products.shares.client.routines.regressions import order_by_time
+from quorate.products.shares.client.tracing.routines.fixed import Fixed, multiply_rounded
+from quorate.products.shares.client.tracing.routines.nonlinear import divide, log, reciprocal
+from quorate.products.shares.client.tracing.routines.regressions import order_by_time
 
 _POINT = 28
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from fractions import Fraction
 
-from quorate.products.shares.client.routines import nonlinear, regressions, sorted_rows, survival
-from quorate.products.shares.client.routines.fixed import Fixed
 from quorate.products.shares.client.tracing.recorder import Scaled
+from quorate.products.shares.client.tracing.routines import nonlinear, regressions, sorted_rows, survival
+from quorate.products.shares.client.tracing.routines.fixed import Fixed
 
 ARGUMENT_POINT = 26
 """The number of bits after the point in the argument of exp and of the sigmoid, and in the offset of a regression."""
