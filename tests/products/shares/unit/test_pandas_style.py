@@ -12,7 +12,7 @@ from tests.support.shares.studies import run_split
 
 import quorate.shares as qs
 from quorate.client.formatting.mpc_results import format_value, plain_value
-from quorate.errors import InvalidField, NotOnShares
+from quorate.errors import CouldOverflow, InvalidField, NotOnShares
 
 pytestmark = pytest.mark.slow
 SEED = int(os.environ.get("QUORATE_SEED", "1"))
@@ -39,6 +39,14 @@ def classify(x, edges):
     if isinstance(x, pd.Series):
         return pd.cut(x, edges, labels=["young", "old"]).astype(object)
     return qs.cut(x, edges, labels=["young", "old"])
+
+
+def double_in_place(t):
+    table = alias = t[["age"]]
+    alias *= 2
+    column = other = t["age"]
+    other += 1
+    return table["age"].sum(), column.sum(), t["age"].sum()
 
 
 NUMBERS = ["age", "weight", "change"]
@@ -79,6 +87,11 @@ ANALYSES = [
     lambda t: ((t[NUMBERS] - t[NUMBERS].mean()) / t[NUMBERS].std())["weight"].pow(3).mean() + 1,
     lambda t: t.assign(rank=t["weight"].rank()).groupby("arm")["rank"].sum(),
     lambda t: t["weight"].corr(t["age"], method="spearman"),
+    lambda t: ((t["age"] / t["grade"].clip(lower=1) >= 20).sum(), (np.sqrt(t["age"]) <= 7).sum()),
+    lambda t: (t["grade"] * 10 / t["grade"].clip(lower=1) == 10).sum(),
+    lambda t: t["age"].clip(60, 30).sum(),
+    lambda t: ((t["age"] > 50).where(t["arm"] == 1) + (t["age"] > 60)).sum(),
+    double_in_place,
     lambda t: np.linalg.eigvalsh(t[["age", "change"]].cov()),
 ]
 
@@ -140,6 +153,8 @@ def test_a_repeated_key_is_an_error():
         (lambda t: np.median(t["weight"]), "missing cells"),
         (lambda t: np.log(t["change"]).mean(), "could be 0 or negative"),
         (lambda t: (t["age"] // 10).mean(), "qs.cut"),
+        (lambda t: np.sqrt(t["age"]).rank().mean(), "exact values"),
+        (lambda t: np.logical_or(t["weight"], t["arm"]).sum(), "missing cells"),
         (lambda t: pd.concat([t, t]), "qs.concat"),
         (lambda t: pd.cut(t["age"], [0, 50, 100]), "qs.cut"),
         (lambda t: t["site"].value_counts()["west"], "west"),
@@ -159,3 +174,30 @@ def test_the_commands_print_tables_with_their_labels():
         {"east": 3, "west": 4},
     ]
     assert format_value((table, 7)).split() == ["n", "mean", "east", "3", "1.5", "west", "4", "NaN", "7"]
+
+
+@pytest.mark.parametrize("top", [100, 10**6, 10**10, 10**12, 10**15])
+@pytest.mark.parametrize(
+    "analysis",
+    [
+        lambda t: (t["x"] / t["y"]).mean(),
+        lambda t: (t["x"] ** 2 / t["y"]).mean(),
+        lambda t: np.sqrt(t["x"] ** 2 + t["y"] ** 2).mean(),
+        lambda t: np.log(t["x"] + 1).mean(),
+        lambda t: t["x"].where(t["y"] > 2).fillna(t[t["y"] > 3]["x"].mean()).sum(),
+    ],
+)
+def test_a_wide_declared_range_gives_the_right_number_or_an_error(analysis, top):
+    table = pd.DataFrame({"x": np.arange(40) % 19, "y": np.arange(40) % 8 + 1})
+    try:
+        found = qs.program(analysis, style="pandas").preview(qs.table(table, ranges={"x": (0, top), "y": (1, 8)}))
+    except (NotOnShares, InvalidField, CouldOverflow) as error:
+        assert (top > 100, "range" in str(error)) == (True, True)  # noqa: PT017
+    else:
+        assert found == pytest.approx(analysis(table), rel=1e-5)
+
+
+def test_stacked_tables_with_different_categories_have_sorted_groups():
+    first, second = pd.DataFrame({"g": ["b", "c"], "x": [1, 2]}), pd.DataFrame({"g": ["a", "b"], "x": [4, 8]})
+    found = qs.program(lambda a, b: qs.concat([a, b]).groupby("g")["x"].sum(), style="pandas").preview(first, second)
+    assert list(found.items()) == [("a", 4), ("b", 9), ("c", 2)]

@@ -13,10 +13,14 @@ from tests.support.shares.studies import expect_like, explain, list_owned_column
 
 import quorate.shares as qs
 from quorate.errors import BadPlan, InvalidField, RevealingPlan
-from quorate.model.shares.study_outline import OutlineStep
+from quorate.model.job_parts.mpc_plan import PlanInput
+from quorate.model.proposal_files import ProposedColumn
+from quorate.model.shares.study_outline import OutlineStep, StudyOutline
+from quorate.mpc.plans.arrays import constant_of
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.reference import evaluate
 from quorate.products.shares.client.studies.expansion import expand
+from quorate.products.shares.client.studies.operations import OwnedColumn
 
 pytestmark = pytest.mark.slow
 ROWS = 60
@@ -81,6 +85,8 @@ def test_attempts_to_read_one_row_are_suppressed_in_the_style_of_numpy(name):
     "attempt",
     [
         lambda t: t.groupby("ward")["pay"].sum().sum(),  # pandas would skip the suppressed group
+        lambda t: t.groupby("ward")["pay"].mean().sort_values()[:1],
+        lambda t: qs.glm(t.assign(x=(t["ward"] == 1) * t["pay"]), "id", ["x", "early"])["coef"]["x"],
         lambda t: t[t["pay"].rank() > 58]["id"].mean(),
         lambda t: t[t["early"] == 1].assign(x=lambda u: u["pay"] * (u["ward"] == 1) + 1)["x"].sum(),
         lambda t: qs.glm(t.assign(x=(t["id"] == 7) * 1), "pay", ["x"])["coef"]["x"],
@@ -186,3 +192,25 @@ def test_no_damaged_outline_raises_an_internal_error():
         except (BadPlan, RevealingPlan):
             declined += 1
     assert declined > 30
+
+
+def test_formulas_hide_no_factor_and_no_category():
+    expected = [qs.expect(ROWS, {"pay": (0, 2000), "illness": ["flu", "hiv", "none"]})] * 2
+
+    def study(a, b):
+        nearly_nothing = a["pay"] * 10_000_001 + a["pay"] * -10_000_000
+        return nearly_nothing.max(), (b["illness"] == "hiv").sum()
+
+    proposed = propose_study(study, expected, "numpy")
+    assert "10000000/10000001 * " in next(iter(explain(proposed).results))
+    column = list_owned_columns(proposed)[1]
+    steps = OutlineStep("multiply", (0, 1), ()), OutlineStep("equal", (2, 1), ()), OutlineStep("sum", (3,), (0,))
+    found = expand(StudyOutline((constant_of(2),), steps, (4,), 5), [column])
+    assert list(found.results) == ["the number of rows where b.illness == 1"]
+
+
+def test_a_short_outline_cannot_keep_its_reader_busy():
+    column = OwnedColumn("a", 0, ProposedColumn("x", 3, ()), PlanInput((ROWS,), 0, 1))
+    steps = [*(OutlineStep("multiply", (at, at), ()) for at in range(40)), OutlineStep("sum", (40,), (0,))]
+    with pytest.raises(RevealingPlan, match="too intricate"):
+        expand(StudyOutline((), tuple(steps), (41,), 5), [column])

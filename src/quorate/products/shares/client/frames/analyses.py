@@ -20,7 +20,7 @@ from quorate.products.shares.client.tracing.arithmetic import coarse
 from quorate.products.shares.client.tracing.recorder import Scaled
 from quorate.products.shares.client.tracing.routines.catalogue import ITERATIONS_MAX, call_routine
 from quorate.products.shares.client.tracing.routines.newton import SCALE_BITS, fit_into_unit
-from quorate.products.shares.client.tracing.row_functions import to_binary_point
+from quorate.products.shares.client.tracing.row_functions import require_exact, to_binary_point
 from quorate.products.shares.client.tracing.secret import Secret
 
 INTERCEPT = "Intercept"
@@ -43,6 +43,10 @@ class _Data:
         value = require_numbers(self.frame[name].cells, name).value
         assert isinstance(value, Scaled)
         return coarse(value)
+
+    def read_time(self, name: str) -> Scaled:
+        value: Any = require_numbers(self.frame[name].cells, name).value
+        return require_exact(value, "the time")
 
     def read_counts(self, name: str, high: float, what: str) -> Scaled:
         x = self.read(name)
@@ -163,7 +167,7 @@ def cox(
     names = _list_names(covariates, iterations)
     data = _Data(table, [time, event, *names], level)
     columns = data.read_covariates(names)
-    operands = [data.keep, data.read(time), data.read_counts(event, 1, "0 and 1"), *columns.values()]
+    operands = [data.keep, data.read_time(time), data.read_counts(event, 1, "0 and 1"), *columns.values()]
     found = call_routine("cox", operands, [iterations, ties == "efron"])
     return data.tabulate_fit(found, columns, list(columns), level)
 
@@ -187,7 +191,7 @@ def kaplan_meier(
     times = [fraction_of(one) for one in at]
     _require(0 < len(times) <= ATTRIBUTES_MAX, f"a curve cannot have {len(times)} times", f"pass 1 to {ATTRIBUTES_MAX}")
     data = _Data(table, [time, event, by], level)
-    clock = data.read(time)
+    clock = data.read_time(time)
     masks = data.keep.after("reshape", attributes=[*data.keep.shape, 1])
     sizes = None
     if by is not None:
@@ -216,5 +220,5 @@ def logrank(table: Any, time: str, event: str, by: str) -> Any:
     data = _Data(table, [time, event, by])
     masks = group_rows({by: data.frame[by].cells}, data.frame.rows).masks.value
     assert isinstance(masks, Scaled)
-    found = call_routine("logrank", [masks, data.read(time), data.read_counts(event, 1, "0 and 1")])
+    found = call_routine("logrank", [masks, data.read_time(time), data.read_counts(event, 1, "0 and 1")])
     return record_step("logrank table", *data.open(found), gap=True)

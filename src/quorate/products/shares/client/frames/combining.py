@@ -76,7 +76,9 @@ def stack(tables: Sequence[Mapping[str, LazyColumn]], rows: Sequence[Rows]) -> t
         parts: list[Cells] = [reader() for reader in readers]
         if len({(bool(part.categories), part.is_identifier) for part in parts}) > 1:
             raise NotOnShares(f"the column {name} has text in only some of the tables", fix="give it one kind in all")
-        categories = tuple(dict.fromkeys(label for part in parts for label in part.categories))
+        categories = parts[0].categories
+        if any(part.categories != categories for part in parts):
+            categories = tuple(sorted({label for part in parts for label in part.categories}, key=str))
         values = np.concatenate([_recode(part, categories) for part in parts])
         presence = None
         if any(part.presence is not None for part in parts):
@@ -103,4 +105,6 @@ def _recode(cells: Cells, categories: tuple[Any, ...]) -> Any:
         return x
     if len(codes) == 1:
         return x + codes[0]
+    if x.tracing.study_rows:  # One rare category would count as a small condition, and suppress all groups.
+        raise NotOnShares("the tables have different categories for one column", fix="declare the same list for all")
     return np.clip(sum((x == own) * code for own, code in enumerate(codes)), 0, len(categories) - 1)

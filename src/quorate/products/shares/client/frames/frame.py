@@ -294,7 +294,7 @@ class SecretFrame(WithoutRows):
     @checks_options
     def value_counts(self, subset: str | Sequence[str] | None = None) -> Any:
         sizes = self.groupby(self.columns if subset is None else subset).size()
-        return sizes.rename("count").sort_values(ascending=False, kind="stable")
+        return record_step("sorted counts", sizes.rename("count"), False)
 
     @checks_options
     def cov(self, *, numeric_only: bool = False) -> Any:
@@ -311,6 +311,11 @@ class SecretFrame(WithoutRows):
 
 
 def _add_operator(method: str, name: str) -> None:
+    def assign(self: SecretFrame, other: Any) -> SecretFrame:
+        self.lazy_columns.update(self.combine_each(name, self, other).lazy_columns)
+        return self
+
+    setattr(SecretFrame, f"__i{method}__", assign)
     setattr(SecretFrame, f"__{method}__", lambda self, other: self.combine_each(name, self, other))
     setattr(SecretFrame, f"__r{method}__", lambda self, other: self.combine_each(name, other, self))
 

@@ -13,9 +13,9 @@ from quorate.products.shares.client.frames import statistics
 from quorate.products.shares.client.frames.refusals import WithoutRows, checks_options, unavailable
 from quorate.products.shares.client.frames.sources import Cells, Rows, both
 from quorate.products.shares.client.frames.statistics import Sample, as_mask, group_rows, require_numbers
-from quorate.products.shares.client.frames.summary import Summary, record_step
-from quorate.products.shares.client.tracing.arithmetic import coarse
+from quorate.products.shares.client.frames.summary import record_step
 from quorate.products.shares.client.tracing.routines.catalogue import call_routine
+from quorate.products.shares.client.tracing.row_functions import require_exact
 from quorate.products.shares.client.tracing.secret import LikePandas, Secret, apply
 
 OPERATORS = {
@@ -51,6 +51,8 @@ def combine(name: str, *operands: Any) -> SecretSeries:
         first.rows.require_covered_by(column.rows)
         column.rows.require_covered_by(first.rows)
         presence = both(presence, column.cells.presence)
+    if presence is not None and (name.startswith("logical_") or (name == "power" and _has_exponent_0(operands))):
+        raise NotOnShares(f"{name} treats missing cells specially here", fix="use dropna or fillna first")
     values = first.tracing.promote(apply(name, *(_read_operand(x, name) for x in operands)))
     if values.shape != (first.rows.count,):
         raise NotOnShares("the operands do not have one value for each row", fix="combine a column with columns")
@@ -59,6 +61,11 @@ def combine(name: str, *operands: Any) -> SecretSeries:
         presence = None
     label = first.name if all(column.name == first.name for column in columns) else None
     return SecretSeries(Cells(values, presence), first.rows, label)
+
+
+def _has_exponent_0(operands: Sequence[Any]) -> bool:
+    """Return whether a power has the exponent 0, with which even a missing cell gives 1."""
+    return np.isscalar(operands[1]) and operands[1] == 0
 
 
 def _read_operand(x: Any, name: str) -> Any:
@@ -90,6 +97,7 @@ def choose(condition: SecretSeries, if_true: Any, if_false: Any) -> SecretSeries
     else:
         chosen = apply("where", mask, *values)
     is_complete = all(one is True for one in presences)
+    chosen = chosen if is_complete else chosen * 1  # With missing cells, pandas adds True and False as numbers.
     cells = Cells(condition.tracing.promote(chosen), None if is_complete else apply("where", mask, *presences))
     return SecretSeries(cells, condition.rows, None)
 
@@ -194,7 +202,7 @@ class SecretSeries(WithoutRows):
         return SecretSeries(Cells(self.tracing.promote(values), presence, categories), self.rows, self.name)
 
     def copy(self) -> SecretSeries:
-        return self
+        return self.rename(self.name)
 
     def rename(self, name: str) -> SecretSeries:
         return SecretSeries(self.cells, self.rows, name)
@@ -211,6 +219,8 @@ class SecretSeries(WithoutRows):
     def clip(self, lower: Any = None, upper: Any = None) -> SecretSeries:
         if isinstance(lower, LikePandas) or isinstance(upper, LikePandas):
             raise NotOnShares("the limits of clip must be numbers", fix="use np.minimum or np.maximum")
+        if np.isscalar(lower) and np.isscalar(upper):
+            lower, upper = sorted((lower, upper))
         return self._with(np.clip(require_numbers(self.cells, self.name), lower, upper), self.cells.presence)
 
     @checks_options
@@ -244,7 +254,7 @@ class SecretSeries(WithoutRows):
     @checks_options
     def fillna(self, value: Any) -> SecretSeries:
         if self.cells.presence is None:
-            return self
+            return self.copy()
         return choose(self.notna(), self._with(require_numbers(self.cells, self.name), None), value).rename(self.name)
 
     @checks_options
@@ -270,7 +280,7 @@ class SecretSeries(WithoutRows):
     def rank(self) -> SecretSeries:
         x: Any = require_numbers(self.cells, self.name)
         keep = as_mask(both(self.rows.keep, self.cells.presence), x)
-        (ranks,) = call_routine("ranks", [keep.value, coarse(x.value)])
+        (ranks,) = call_routine("ranks", [keep.value, require_exact(x.value, "rank")])
         return self._with(Secret(self.tracing, ranks, True), self.cells.presence)
 
     @checks_options
@@ -294,11 +304,11 @@ class SecretSeries(WithoutRows):
         return record_step("series", list(found.values()), list(found), [None], self.name)
 
     @checks_options
-    def value_counts(self, normalize: bool = False, sort: bool = True, ascending: bool = False) -> Summary:
+    def value_counts(self, normalize: bool = False, sort: bool = True, ascending: bool = False) -> Any:
         groups = group_rows({self.name: self.cells}, self.rows)
         counts = groups.masks.sum(0)
         found = groups.label(counts / self.count(), "proportion") if normalize else groups.label(counts, "count")
-        return found.sort_values(ascending=ascending, kind="stable") if sort else found  # type: ignore[no-any-return]
+        return record_step("sorted counts", found, ascending) if sort else found
 
     @checks_options
     def cov(self, other: SecretSeries) -> Any:
@@ -327,11 +337,20 @@ def _add_operator(method: str, name: str, *, is_reflected: bool = False) -> None
     setattr(SecretSeries, method, operate)
 
 
+def _add_assignment(method: str, name: str) -> None:
+    def assign(self: SecretSeries, other: Any) -> SecretSeries:
+        self.cells = combine(name, self, other).cells
+        return self
+
+    setattr(SecretSeries, method, assign)
+
+
 for _method, _name in (OPERATORS | COMPARISONS).items():
     _add_operator(f"__{_method}__", _name)
     _add_operator(_method, _name)
 for _method, _name in OPERATORS.items():
     _add_operator(f"__r{_method}__", _name, is_reflected=True)
+    _add_assignment(f"__i{_method}__", _name)
 
 
 def count_public_rows(rows: Rows) -> int:

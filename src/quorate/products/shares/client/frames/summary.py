@@ -109,5 +109,7 @@ class Summary(ClientObject):
 
 for _name in (*_OPERATORS.split(), *(f"r{one}" for one in _OPERATORS.split()), *["lt", "le", "gt", "ge", "eq", "ne"]):
     setattr(Summary, f"__{_name}__", _forward(f"__{_name}__"))
+for _name in _OPERATORS.split():
+    setattr(Summary, f"__i{_name}__", Summary._refuse)  # Another name for the same summary would not see the change.
 for _name in ("neg", "abs", "invert", "round", "getitem"):
     setattr(Summary, f"__{_name}__", _forward(f"__{_name}__"))

@@ -16,37 +16,12 @@ try:
 except ImportError as error:
     raise MissingExtra(error.name or "pandas", "studies") from None
 
-_KEEP_CELLS = frozenset(
-    [
-        "__getitem__",
-        "__add__",
-        "__radd__",
-        "__sub__",
-        "__rsub__",
-        "__mul__",
-        "__rmul__",
-        "__truediv__",
-        "__rtruediv__",
-        "__pow__",
-        "__neg__",
-        "__abs__",
-        "abs",
-        "round",
-        "copy",
-        "rename",
-        "rename_axis",
-        "reset_index",
-        "sort_index",
-        "sort_values",
-        "transpose",
-        "unstack",
-        "to_frame",
-        "to_dict",
-        "to_numpy",
-        "to_list",
-        "tolist",
-    ]
-)
+_KEEP_CELLS = frozenset({
+    "__getitem__", "__add__", "__radd__", "__sub__", "__rsub__", "__mul__", "__rmul__", "__truediv__", "__rtruediv__",
+    "__pow__", "__neg__", "__abs__", "abs", "round", "copy", "rename", "rename_axis", "reset_index", "sort_index",
+    "transpose", "unstack", "to_frame", "to_dict", "to_numpy", "to_list", "tolist",
+})  # fmt: skip
+"""The methods of pandas after which a suppressed cell is still NaN, and has changed no other cell or its place."""
 
 
 def _build_series(values: Any, labels: Sequence[Any], names: Sequence[Any], name: Any, sizes: Any = None) -> Any:
@@ -61,8 +36,14 @@ def _call_numpy(path: str, arguments: Sequence[Any], keywords: Mapping[str, Any]
     return getattr(np.linalg if module == "numpy.linalg" else np, name)(*arguments, **keywords)
 
 
+def _sort_counts(counts: Any, is_ascending: bool) -> Any:
+    """Sort counts. Unlike any other suppressed value, a count is known to be the smallest."""
+    return counts.sort_values(ascending=is_ascending, kind="stable", na_position="first" if is_ascending else "last")
+
+
 STEPS: dict[str, Callable[..., Any]] = {
     "series": _build_series,
+    "sorted counts": _sort_counts,
     "matrix": lambda values, labels: pd.DataFrame(values, labels, labels),
     "columns": lambda columns: pd.concat(columns, axis=1),
     "attribute": getattr,

@@ -29,36 +29,12 @@ SUPPRESSED = (
     "small groups, or omit rare categories"
 )
 _DENOMINATOR_MAX = 10**6
-_KEEP_NAN = frozenset(
-    [
-        "suppressible",
-        "add",
-        "subtract",
-        "multiply",
-        "divide",
-        "negative",
-        "absolute",
-        "matmul",
-        "sum",
-        "cumsum",
-        "var",
-        "max",
-        "min",
-        "maximum",
-        "minimum",
-        "sqrt",
-        "exp",
-        "log",
-        "log2",
-        "log10",
-        "round",
-        "reshape",
-        "transpose",
-        "broadcast_to",
-        "concatenate",
-        "getitem",
-    ]
-)
+_KEEP_NAN = frozenset({
+    "suppressible", "add", "subtract", "multiply", "divide", "negative", "absolute", "matmul", "sum", "cumsum", "var",
+    "max", "min", "maximum", "minimum", "sqrt", "exp", "log", "log2", "log10", "round", "reshape", "transpose",
+    "broadcast_to", "concatenate", "getitem",
+})  # fmt: skip
+"""The steps of numpy whose result is NaN wherever it depends on a suppressed element."""
 
 
 class Earlier(NamedTuple):

@@ -23,7 +23,9 @@ INLINE_CHARACTERS_MAX = 160
 """A longer formula gets a name, and a line of its own."""
 DEFINITIONS_MAX = 40
 NUMBERS_SHOWN = 12
-_UNSEEN_ROUNDING = 1024
+_UNSEEN_ROUNDING = 1 << 14
+_FACTOR_BITS_MAX = 400
+_TOO_INTRICATE = "the plan is too intricate to be explained to an owner", "use fewer steps, or a named analysis"
 _SIGNS = {"add": "+", "subtract": "-", "less": "<", "equal": "=="}
 _OPPOSITES = {"less": ">=", "equal": "!="}
 _MODEL_NAMES = {"logistic": "a logistic", "poisson": "a Poisson", "cox": "a Cox"}
@@ -48,11 +50,17 @@ class Formula(NamedTuple):
         """Return the text for the integers divided by `factor`, which is by default the formula's own."""
         ratio = self.factor / (factor or self.factor)
         if self.numbers:
-            shown = [f"{float(number * ratio):.7g}" for number in self.numbers[:NUMBERS_SHOWN]]
+            shown = [_format_exactly(number * ratio) for number in self.numbers[:NUMBERS_SHOWN]]
             return shown[0] if len(shown) == 1 else f"[{', '.join(shown + ['...'] * (len(self.numbers) > len(shown)))}]"
-        if abs(ratio - 1) > Fraction(1, 10**6):
-            return f"{float(ratio):.7g} * {self.show()}"
+        if ratio != 1:
+            return f"{_format_exactly(ratio)} * {self.show()}"
         return self.text if self.is_atom or not is_nested else f"({self.text})"
+
+
+def _format_exactly(number: Fraction) -> str:
+    """Return a decimal or a fraction. A rounded number could hide a term, since two large terms can nearly cancel."""
+    decimal = f"{float(number):.12g}"
+    return decimal if Fraction(decimal) == number else str(number)
 
 
 class Described(NamedTuple):
@@ -110,11 +118,11 @@ class Glossary:
         return _describe_routine(step, given, results)
 
     def _shorten(self, formula: Formula) -> Formula:
+        require(max(formula.factor.as_integer_ratio()).bit_length() <= _FACTOR_BITS_MAX, *_TOO_INTRICATE)
         if len(formula.text) <= INLINE_CHARACTERS_MAX:
             return formula
         name = self.definitions.setdefault(formula.text, f"value{len(self.definitions) + 1}")
-        fix = "use fewer steps, or a named analysis such as qs.glm"
-        require(len(self.definitions) <= DEFINITIONS_MAX, "the plan is too intricate to be explained to an owner", fix)
+        require(len(self.definitions) <= DEFINITIONS_MAX, *_TOO_INTRICATE)
         return formula._replace(text=name, is_atom=True, opposite="")
 
 
@@ -173,7 +181,12 @@ def _describe_arithmetic(name: str, given: Sequence[Described]) -> Formula:
     if name == "subtract" and numbers[0] == 1 and _is_condition(given[1]):
         return _negate(given[1].formula)
     texts, factor = _show_each(given, is_nested=name in (*_SIGNS, "negate"))
-    if first.categories and name in ("equal", "subtract") and numbers[1] in range(len(first.categories)):
+    if (
+        first.categories
+        and first.factor == 1
+        and name in ("equal", "subtract")
+        and numbers[1] in range(len(first.categories))
+    ):
         texts[1] = repr(first.categories[numbers[1] or 0])
     if name in _OPPOSITES:
         text, opposite = (f" {signs[name]} ".join(texts) for signs in (_SIGNS, _OPPOSITES))

@@ -8,26 +8,10 @@ from quorate.errors import RevealingPlan
 from quorate.model.job_parts.mpc_plan import PlanInput
 from quorate.model.proposal_files import ProposedColumn
 
-ELEMENTWISE = frozenset(
-    [
-        "add",
-        "subtract",
-        "negate",
-        "multiply",
-        "shift",
-        "less",
-        "equal",
-        "select",
-        "maximum",
-        "minimum",
-        "absolute",
-        "divide",
-        "sqrt",
-        "log",
-        "exp",
-        "sigmoid",
-    ]
-)
+ELEMENTWISE = frozenset({
+    "add", "subtract", "negate", "multiply", "shift", "less", "equal", "select", "maximum", "minimum", "absolute",
+    "divide", "sqrt", "log", "exp", "sigmoid",
+})  # fmt: skip
 MOVES = frozenset({"reshape", "transpose", "broadcast", "slice", "take", "windows", "cumsum"})
 SUMS = frozenset({"sum", "dot", "matmul"})
 MODELS = frozenset({"linear", "logistic", "poisson", "cox"})

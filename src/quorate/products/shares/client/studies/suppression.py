@@ -13,10 +13,11 @@ from typing import NamedTuple, TypeAlias
 from quorate.model.shares.study_outline import OutlineStep
 from quorate.products.shares.client.studies.layouts import Layout
 from quorate.products.shares.client.studies.operations import ELEMENTWISE, MODELS, MOVES, SUMS, require
-from quorate.products.shares.client.tracing.routines.fixed import Fixed, concatenate
+from quorate.products.shares.client.tracing.routines.fixed import Fixed, concatenate, stack_columns
 
 ROWS_PER_COEFFICIENT = 3
 """With fewer rows, a model's coefficients come close to describing single ones."""
+_FIRST_COVARIATE = {"linear": 1, "logistic": 2, "poisson": 3, "cox": 3}
 
 
 class Condition(NamedTuple):
@@ -127,8 +128,7 @@ class Suppression:
             holding = count(mask * holds)
             yield from self._doubt(holding)
             if is_chosen:
-                failing = count(mask) - holding
-                yield failing.less(self._min_rows) * failing.constant(0).less(failing)
+                yield self._is_few(count(mask) - holding)
 
     def _retire(self, value: Guarded) -> tuple[Fixed, ...]:
         """Check the conditions of a value at once, because they cannot be followed through the next step."""
@@ -217,6 +217,17 @@ class Suppression:
             guards.append(guard_rows(x, layout, guard, is_chosen=not _is_about_gaps(before)))
         return guards
 
+    def _check_overlaps(self, keep: Fixed, covariates: Sequence[Guarded]) -> Iterator[Fixed]:
+        """A model opens the sum of the product of each two covariates, which rests on the rows where neither is 0."""
+        supports = [one.guard.support.holds for one in covariates if one.guard.support]
+        if supports[1:]:
+            matrix = stack_columns(supports)
+            yield self._is_few((matrix * keep.as_column()).transpose() @ matrix)
+
+    def _is_few(self, count: Fixed) -> Fixed:
+        """Return whether a count is below the minimum, but not 0."""
+        return count.less(self._min_rows) * count.constant(0).less(count)
+
     def _summarize(self, name: str, given: Sequence[Guarded], results: Sequence[Fixed]) -> list[Guard]:
         """Guard a routine whose first operand is a mask, or a matrix of them. Its doubts are by group."""
         masks = given[0].x
@@ -229,6 +240,8 @@ class Suppression:
             ]
             doubts += self._check(masks, aligned, Fixed.sum)
         inherited = _collapse(_collect_doubts(given))
+        if name in MODELS:
+            doubts += self._check_overlaps(masks, given[_FIRST_COVARIATE[name] :])
         if name == "kaplan_meier":
             doubts += self._doubt(results[-1])
         if name not in ("quantiles", "kaplan_meier"):

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from fractions import Fraction
 from typing import Any
 
@@ -28,6 +29,9 @@ WIPED_UNITS = 16
 """A number that is smaller than this many units has no reliable digit after rounding."""
 WIPED_PRODUCT_MAX = 0.01
 """The largest error that rounding a near-zero number may cause in a product. Large arrays always have such numbers."""
+TIE_TOLERANCE = Fraction(1, 5_000_000)
+"""An approximate value, such as a quotient, equals a public number if it is within this fraction of it. From 0 and from
+another secret, it may differ by this much."""
 
 
 def bits_for(places: int) -> int:
@@ -194,8 +198,24 @@ def _is_bound(y: Scaled) -> bool:
     return y.public is not None and y.public.size <= EXACT_ELEMENTS_MAX
 
 
+def _is_approximate(*values: Scaled) -> bool:
+    return any(x.at in x.recording.approximate for x in values)
+
+
+def _nudge(bound: Scaled, sign: int) -> Scaled:
+    """Return a public bound, moved by its tolerance."""
+    cells = [cell + sign * TIE_TOLERANCE * (abs(cell) or 1) for cell in map(fraction_of, bound.public.flat)]
+    return replace(bound, public=np.array(cells, object).reshape(bound.shape))
+
+
 def less(x: Scaled, y: Scaled) -> Scaled:
     """Return `x < y`. A public side is converted to the other's unit, which is exact and needs no more bits."""
+    if _is_approximate(x, y):  # Otherwise an exact tie, such as 6 / 3 < 2, would go either way.
+        if _is_bound(x) or _is_bound(y):
+            x, y = (x, _nudge(y, -1)) if _is_bound(y) else (_nudge(x, 1), y)
+        else:
+            x, y = aligned(x, y)
+            x = x.after("add", x.constant(round(TIE_TOLERANCE / x.unit)))
     if _is_bound(y):
         y = _bound(x, y, math.ceil)
     elif _is_bound(x):
@@ -206,6 +226,8 @@ def less(x: Scaled, y: Scaled) -> Scaled:
 
 
 def equal(x: Scaled, y: Scaled) -> Scaled:
+    if _is_approximate(x, y):
+        return product("multiply", _not(less(x, y)), _not(less(y, x)))
     x, y = (y, x) if _is_bound(x) else (x, y)
     if _is_bound(y):
         y = _bound(x, y, lambda number: int(number) if number.denominator == 1 else x.gate.high + 1)

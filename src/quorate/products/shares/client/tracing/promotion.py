@@ -14,7 +14,8 @@ import numpy as np
 
 from quorate.products.shares.client.tracing import refusals, row_functions
 from quorate.products.shares.client.tracing.public_numbers import scaled_of
-from quorate.products.shares.client.tracing.secret import ClientStep, Secret, apply, mapped, secrets_in
+from quorate.products.shares.client.tracing.recorder import Scaled
+from quorate.products.shares.client.tracing.secret import ClientStep, Secret, Tracing, apply, mapped, secrets_in
 
 _REWRITES: dict[str, Callable[[Secret], Any]] = {
     "log2": lambda x: np.log(x) * (1 / math.log(2)),
@@ -54,7 +55,7 @@ def _compute(step: ClientStep) -> Secret:
         return _divide(promote(first), promote(others[0]))
     if step.name in row_functions.UNARY:
         x = promote(first)
-        return Secret(x.tracing, row_functions.UNARY[step.name](x.value, _choose_check(x)), x.raw)
+        return _approximate(x.tracing, row_functions.UNARY[step.name](x.value, _choose_check(x)), x.raw)
     if step.name == "power" and np.isscalar(power := others[0]) and (power == 0.5 or power in range(-8, 0)):
         return promote(np.sqrt(first) if power == 0.5 else 1 / first ** -int(power))  # type: ignore[no-any-return]
     found: Secret = apply(step.name, *mapped(step.arguments, promote), **step.keywords)
@@ -76,7 +77,12 @@ def _match_sigmoid(divisor: Secret) -> Any:
 def _divide(x: Any, y: Any) -> Secret:
     dividend: Any = x.value if isinstance(x, Secret) else scaled_of(y.tracing.recording, x)
     quotient = row_functions.divide(dividend, y.value, _choose_check(y))
-    return Secret(y.tracing, quotient, any(one.raw for one in secrets_in((x, y))))
+    return _approximate(y.tracing, quotient, any(one.raw for one in secrets_in((x, y))))
+
+
+def _approximate(tracing: Tracing, value: Scaled, raw: bool) -> Secret:
+    value.recording.approximate.add(value.at)
+    return Secret(tracing, value, raw)
 
 
 def _choose_check(x: Secret) -> row_functions.Check:

@@ -39,6 +39,10 @@ class Recording:
         self._outer_steps: list[tuple[OutlineStep, Sequence[int]]] = []
         """The steps outside of routines, and the calls of routines, each with the gates of its results."""
         self._is_in_routine = False
+        self.rounded: set[int] = set()
+        """The gates whose values have a random error."""
+        self.approximate: set[int] = set()
+        """Those of them that come from a function such as the logarithm, and are compared with a tolerance."""
 
     def input(self, integers: Any, low: int, high: int) -> int:
         stated = PlanInput(integers.shape, max(low, -(2**63)), min(high, 2**63 - 1))
@@ -72,6 +76,9 @@ class Recording:
             _require_few(len(operands), plans.OPERANDS_MAX, "operands in one step")
             self._known[step] = at = self._circuit.step(operation, step.operands, step.attributes)
             self.steps[at] = step
+            for marked in () if operation in ("less", "equal", "rank") else (self.rounded, self.approximate):
+                if not marked.isdisjoint(operands) or (operation == "shift" and marked is self.rounded):
+                    marked.add(at)
         if not self._is_in_routine:
             self._outer_steps.append((OutlineStep(operation, step.operands, step.attributes), [self._known[step]]))
         return self._known[step]

@@ -1,8 +1,8 @@
 """Division, roots, logarithms, exponentials and quantiles that the operators compute, for the tracer's values.
 
 The routines take integers of a limited width. These functions fit their arguments to that, and keep track of the units.
-An argument whose range leaves the domain is refused while tracing, so that nothing saturates unnoticed. The range of a
-summary, such as a variance, says little, so for that a `Check` can test the actual value instead.
+An argument whose range leaves the domain is refused while tracing, and so is one that would lose its digits.
+The range of a summary, such as a variance, says little, so for that a `Check` can test the actual value instead.
 """
 
 from __future__ import annotations
@@ -19,12 +19,19 @@ from quorate.products.shares.client.tracing.arithmetic import coarse, drop_bits,
 from quorate.products.shares.client.tracing.recorder import Scaled
 from quorate.products.shares.client.tracing.routines.catalogue import ARGUMENT_POINT, call_routine
 from quorate.products.shares.client.tracing.routines.fixed import ROUNDED_BITS_MAX
-from quorate.products.shares.client.tracing.routines.nonlinear import ARGUMENT_BITS_MAX, EXP_ARGUMENT_MAX
+from quorate.products.shares.client.tracing.routines.nonlinear import (
+    ARGUMENT_BITS_MAX,
+    DIVIDEND_BITS_MAX,
+    EXP_ARGUMENT_MAX,
+)
 
 Check: TypeAlias = Callable[[Scaled, str], None] | None
 """Makes the job's result an error with this message if any element of the secret is 1."""
 ROUNDED_UNITS_MIN = 1 << 14
 """An argument that had to be rounded needs this many units, or too few of its digits would remain."""
+QUOTIENT_ERROR_MAX = Fraction(1, 10**6)
+ROOT_UNIT_MAX = Fraction(1, 1 << 24)
+"""Near 0, the error of a root is the root of its argument's error."""
 LEVEL_DENOMINATOR_MAX = 10**6
 _NARROW = "declare a narrower range for the column, or limit the value with clip"
 
@@ -36,7 +43,7 @@ def _fit_argument(x: Scaled, what: str, check: Check, *, allows_zero: bool = Fal
     least = ROUNDED_UNITS_MIN if rounded is not x else 1
     if check and x.unit < 1 and not allows_zero:  # Otherwise the quotient's range would leave no bits for products.
         least = max(least, rounded.gate.high // ROUNDED_UNITS_MIN)
-    if allows_zero and (rounded is x or not check):
+    if allows_zero and (rounded is x or (not check and rounded.unit <= ROOT_UNIT_MAX)):
         least = 0
     if rounded.gate.low >= least:
         return rounded
@@ -62,6 +69,18 @@ def divide(x: Scaled, y: Scaled, check: Check) -> Scaled:
         x, y = where(y.after("less", y.constant(0)).read_as("b", 1), negative(x), x), y.after("absolute")
     y = _fit_argument(y, "a divisor", check)
     (quotient,) = call_routine("divide", [x, y])
+    # The routine rounds a wide dividend to multiples of about this many of its units.
+    step = max(
+        quotient.unit * y.gate.high,
+        Fraction(2) ** (x.gate.bits - DIVIDEND_BITS_MAX) * (x.gate.bits > DIVIDEND_BITS_MAX),
+    )
+    if step * ROUNDED_UNITS_MIN > 1 and step * x.unit / (y.gate.low * y.unit) > QUOTIENT_ERROR_MAX:
+        if not check:
+            raise NotOnShares("the dividend has too wide a range for secret shares", fix=_NARROW)
+        size = x.after("absolute")
+        is_small = size.after("less", x.constant(math.ceil(step * ROUNDED_UNITS_MIN)))
+        message = "a dividend is too small for the declared ranges of its columns"
+        check(is_small.after("multiply", x.constant(0).after("less", size)), message)
     return quotient.read_as("f", quotient.unit * x.unit / y.unit)
 
 
@@ -103,6 +122,14 @@ def exp(x: Scaled, _: Check) -> Scaled:
 
 def sigmoid(x: Scaled, _: Check) -> Scaled:
     return call_routine("sigmoid", [to_binary_point(x)])[0]
+
+
+def require_exact(x: Scaled, purpose: str) -> Scaled:
+    """Return x, unless it was rounded at random, which would separate equal values."""
+    if x.at in x.recording.rounded:
+        fix = "use the column before a division, root or logarithm, or compute it before you share the table"
+        raise NotOnShares(f"{purpose} needs exact values, because rounding would break their ties", fix=fix)
+    return x
 
 
 def mark_all(x: Scaled) -> Scaled:

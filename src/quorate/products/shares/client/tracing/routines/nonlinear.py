@@ -15,11 +15,12 @@ from functools import cache
 from typing import NamedTuple
 
 from quorate.mpc.plans.gate_rules import require
-from quorate.products.shares.client.tracing.routines.fixed import Fixed, multiply_rounded
+from quorate.products.shares.client.tracing.routines.fixed import ROUNDED_BITS_MAX, Fixed, multiply_rounded
 
 POINT = 30
 ARGUMENT_BITS_MAX = 34
 """The most bits, without the sign, of a divisor or of the argument of `sqrt` and `log`."""
+DIVIDEND_BITS_MAX = 42
 EXP_ARGUMENT_MAX = 16
 EXP_SPAN = 32
 """`exp` treats an argument that is further below the top of its range as if it were this far below."""
@@ -100,8 +101,9 @@ def _normalize(x: Fixed) -> _Normalized:
 
 def divide(x: Fixed, y: Fixed) -> Fixed:
     parts = _normalize(y)
-    inverse = _evaluate(_interpolate("reciprocal"), parts.offset)
-    scaled = multiply_rounded(x, inverse, x.point + POINT).shorten(_FACTOR_BITS + 1)
+    x = x.shorten(DIVIDEND_BITS_MAX)
+    inverse = _evaluate(_interpolate("reciprocal"), parts.offset).shorten(ROUNDED_BITS_MAX - x.gate.bits)
+    scaled = (x * inverse).shorten(ROUNDED_BITS_MAX - 1 - parts.inverse_power.gate.bits)
     quotient = scaled * parts.inverse_power
     return quotient.with_point(quotient.point - y.point)
 
