@@ -67,7 +67,7 @@ def require_closed(circuit: Circuit) -> None:
         message = (
             "the plan compares or rounds, which reveals masked values that an owner with out-of-range data could unmask"
         )
-        fix = "use sums and products, narrower ranges, or for a condition or a median a column of 0 and 1 per limit"
+        fix = "create the proposal again with this release, which checks the ranges"
         raise BadPlan(message, field="plan", fix=fix)
     if order_of(circuit).silent:
         raise BadPlan(

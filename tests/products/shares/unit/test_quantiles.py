@@ -54,5 +54,5 @@ def test_refusals() -> None:
         qs.program(lambda x: np.percentile(x, 50, method="nearest")).trace(np.arange(3))
     each = qs.expect(10, {"x": (0, 3)})
     study = study_of(qs.program(lambda a=each, b=each: np.median(np.append(a["x"], b["x"]))))
-    with pytest.raises(BadPlan, match="a median a column of 0 and 1"):
-        require_closed(check(study.plan))
+    require_closed(check(study.plan))
+    assert [step.operation for step in study.plan.steps[:2]] == ["check_range"] * 2
