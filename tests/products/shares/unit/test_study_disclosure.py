@@ -214,3 +214,25 @@ def test_a_short_outline_cannot_keep_its_reader_busy():
     steps = [*(OutlineStep("multiply", (at, at), ()) for at in range(40)), OutlineStep("sum", (40,), (0,))]
     with pytest.raises(RevealingPlan, match="too intricate"):
         expand(StudyOutline((), tuple(steps), (41,), 5), [column])
+
+
+def test_formulas_tell_the_two_rows_of_a_pair_apart():
+    def study(a, b):
+        pay = np.concatenate([a["pay"], b["pay"]])
+        return (pay[:, None] < pay).sum(1).max(), (a["odd"] == 0).sum()
+
+    assert list(explain(propose_study(study, [expect_like(PEOPLE)] * 2, "numpy")).results) == [
+        "the quantiles 1 of (the number of other rows where {a, b}.pay < other({a, b}.pay))",
+        "the number of rows where not a.odd",
+    ]
+
+
+def test_a_table_of_one_row_scores_the_rows_of_another_owner():
+    model = pd.DataFrame({"intercept": [-10.5], "slope": [0.01]})
+
+    def study(people, fit):
+        return qs.sigmoid(people["pay"].values * fit["slope"].values + fit["intercept"].values).mean()
+
+    proposed = propose_study(study, [expect_like(PEOPLE), expect_like(model)])
+    expected = (1 / (1 + np.exp(10.5 - 0.01 * PEOPLE["pay"]))).mean()
+    assert run_study(proposed, [PEOPLE, model]) == pytest.approx(expected, rel=1e-6)

@@ -18,7 +18,7 @@ _ADVICE = {
     "unique nunique mode": "return value_counts(), and take it from there",
     "pivot_table pivot": "use groupby([a, b]), a statistic, and unstack()",
     "head tail iloc iat at sample nlargest nsmallest idxmax idxmin first last nth iterrows": (
-        "return a summary such as max() or describe(), because single rows are not available"
+        "single rows are not available; return a summary, or for a table of one row use t[name].values"
     ),
     "sort_values sort_index": "omit the sort, because it changes no summary; rank() gives each row's position",
     "join": "use merge, with the key as a column",
@@ -49,7 +49,7 @@ class WithoutRows(LikePandas):
     __pandas_priority__ = 5000
 
     def _refuse(self, *_: object, **__: object) -> NoReturn:
-        fix = "use its own methods, numpy's functions, qs.cut, qs.concat, or a named analysis such as qs.glm"
+        fix = "use its methods, numpy, qs.cut, qs.concat, qs.glm, or groupby([a, b]).size().unstack() for a crosstab"
         raise NotOnShares("this needs the actual cells of a secret table or column, which nobody knows", fix=fix)
 
     __bool__ = __array__ = __float__ = __int__ = __str__ = __format__ = _refuse

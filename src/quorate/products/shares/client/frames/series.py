@@ -65,7 +65,7 @@ def combine(name: str, *operands: Any) -> SecretSeries:
 
 def _has_exponent_0(operands: Sequence[Any]) -> bool:
     """Return whether a power has the exponent 0, with which even a missing cell gives 1."""
-    return np.isscalar(operands[1]) and operands[1] == 0
+    return bool(np.isscalar(operands[1]) and operands[1] == 0)
 
 
 def _read_operand(x: Any, name: str) -> Any:

@@ -15,7 +15,7 @@ from quorate.model.shares.study_outline import OutlineStep
 from quorate.mpc.plans.arrays import constant_array
 from quorate.mpc.plans.circuit import Gate
 from quorate.products.shares.client.studies.layouts import Layout
-from quorate.products.shares.client.studies.operations import MODELS, MOVES, SUMS, OwnedColumn, require
+from quorate.products.shares.client.studies.operations import ELEMENTWISE, MODELS, MOVES, SUMS, OwnedColumn, require
 from quorate.products.shares.client.tracing.routines.catalogue import ARGUMENT_POINT
 from quorate.products.shares.client.tracing.routines.fixed import Fixed
 
@@ -107,6 +107,8 @@ class Glossary:
         name, gate = step.operation, results[0].gate
         if gate.low == gate.high:
             return [Formula(numbers=(gate.low,))] * len(results)
+        if len({len(one.gate.shape) - at for one in given for at in one.layout.row_axes}) > 1 and name in ELEMENTWISE:
+            given = [*map(_mark_other_row, given)]
         if name in MOVES or name in ("shift", "concatenate"):
             return [_describe_move(step, given)]
         if name in SUMS:
@@ -126,6 +128,14 @@ class Glossary:
         return formula._replace(text=name, is_atom=True, opposite="")
 
 
+def _mark_other_row(value: Described) -> Described:
+    """In an operation on pairs of rows, mark a column that belongs to the second row of each pair."""
+    if value.layout.row_axes != [len(value.gate.shape) - 1]:
+        return value
+    text = f"other({value.formula.show(is_nested=False)})"
+    return value._replace(formula=value.formula._replace(text=text, is_atom=True, opposite="", column=""))
+
+
 def _describe_move(step: OutlineStep, given: Sequence[Described]) -> Formula:
     first = given[0].formula
     if step.operation == "shift":
@@ -137,8 +147,10 @@ def _describe_move(step: OutlineStep, given: Sequence[Described]) -> Formula:
         texts, factor = _show_each(given, is_nested=False)
         is_one_column = len({(one.formula.column, one.formula.factor) for one in given}) == 1 and first.column
         if is_one_column and step.attributes[0] in given[0].layout.row_axes:
-            return first._replace(text=f"({'+'.join(text.partition('.')[0] for text in texts)}).{first.column}")
+            return first._replace(text=f"{{{', '.join(text.partition('.')[0] for text in texts)}}}.{first.column}")
         return Formula(f"[{'; '.join(texts)}]", factor)
+    if step.operation == "transpose" and len(given[0].layout.row_axes) > 1:
+        return Formula(f"({first.show()} with the two rows exchanged)", first.factor)
     if step.operation in ("slice", "take", "cumsum"):
         what = "running sums" if step.operation == "cumsum" else "a part"
         return Formula(f"({what} of {first.show()})", first.factor)
@@ -153,7 +165,7 @@ def _describe_sum(step: OutlineStep, given: Sequence[Described]) -> Formula:
     term = first.formula if step.operation == "sum" else _describe_arithmetic("multiply", given)
     text = term.show(is_nested=False)
     if not is_over_rows:
-        return Formula(f"total({text})", term.factor)
+        return Formula(f"(the total along axis {axis} of {term.show()})", term.factor)
     rows = "other rows" if any(len(one.layout.row_axes) > 1 for one in given) else "rows"
     if all(map(_is_condition, given)):
         return Formula(f"the number of {rows} where {text}", term.factor, is_atom=False)
@@ -176,6 +188,8 @@ def _describe_arithmetic(name: str, given: Sequence[Described]) -> Formula:
         return _describe_product(given, numbers)
     if name == "select":
         return _describe_choice(given, numbers)
+    if name in ("add", "subtract") and numbers[1] == 0:
+        return first
     if name == "subtract" and first.was_rounded and numbers[1] == 1:  # This only removes the bias of the rounding.
         return first._replace(was_rounded=False)
     if name == "subtract" and numbers[0] == 1 and _is_condition(given[1]):
@@ -205,6 +219,8 @@ def _describe_product(given: Sequence[Described], numbers: Sequence[int | None])
         if number and number > 0:
             return other.formula._replace(factor=other.formula.factor * number, was_rounded=False)
     x, y = (one.formula for one in given)
+    if given[0].gate is given[1].gate and _is_condition(given[0]) and x.factor == 1:
+        return x
     word = "and" if all(map(_is_condition, given)) else "*"
     return Formula(f"{x.show()} {word} {y.show()}", x.factor * y.factor, is_atom=False)
 

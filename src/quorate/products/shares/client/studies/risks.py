@@ -21,7 +21,7 @@ def list_warnings(operations: Collection[str], *, has_one_row: bool, is_matched:
         yield "YOUR TABLE IS A SINGLE ROW, WHICH THE MINIMUM DOES NOT PROTECT: the results may reveal its numbers."
         return
     yield (
-        "Results are exact, without noise. The difference between two results, or to what somebody already knows, can "
+        "No noise is added. The difference between two results, or to what somebody already knows, can "
         "reveal a single row. The rows of the proposer count towards the minimum. A formula can also give nearly all "
         "weight to one row, so read the formulas."
     )

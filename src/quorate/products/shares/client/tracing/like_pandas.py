@@ -19,7 +19,7 @@ import numpy as np
 Labels: TypeAlias = tuple[Any, ...] | None
 """The index of each axis, with None for one that is unknown. A plain array has None instead of the tuple."""
 
-LIBRARIES = ("quorate", "numpy", "pandas", "statistics")
+LIBRARIES = ("quorate", "numpy", "pandas", "statistics", "scipy", "statsmodels", "patsy", "lifelines", "sklearn")
 """The packages whose lines the user did not write."""
 _REDUCTIONS = frozenset({"sum", "prod", "mean", "var", "std", "min", "max", "any", "all"})
 _QUANTILES = frozenset({"median", "quantile"})

@@ -116,7 +116,7 @@ def to_binary_point(x: Scaled) -> Scaled:
 def exp(x: Scaled, _: Check) -> Scaled:
     if x.gate.high * x.unit > EXP_ARGUMENT_MAX + Fraction(1, 2):
         message = f"the argument of exp could be {float(x.gate.high * x.unit):.3g}, by the ranges of its columns"
-        raise NotOnShares(message, limit=str(EXP_ARGUMENT_MAX), fix=_NARROW)
+        raise NotOnShares(message, limit=str(EXP_ARGUMENT_MAX), fix=f"{_NARROW}; qs.sigmoid takes any range")
     return call_routine("exp", [to_binary_point(x)])[0]
 
 
