@@ -49,15 +49,21 @@ from quorate.model.units import MicroCredits
 
 Path = tuple[str | int, ...]
 LIST_ENTRIES = 2
+OPTIONAL_MODULES = (
+    "quorate.execute.models.",
+    "quorate.execute.determinism.cpuid",
+    "quorate.products.models.",
+    "quorate.products.shares.client.sessions.model_tables",
+    "quorate.products.shares.client.sessions.pandas_results",
+)
+"""These need an extra, or the native root. Every node must read every value, so none is there."""
 
 
 def value_types() -> list[type[Value]]:
     """Every type with a byte form, in every module that is shipped."""
     for module in pkgutil.walk_packages(quorate.__path__, "quorate."):
         if not module.name.endswith("__main__") and not module.name.startswith("quorate.guest"):
-            # These need the extra for models, or the native root. Every node must read every value, so none is there.
-            optional = ("quorate.execute.models.", "quorate.execute.determinism.cpuid", "quorate.products.models.")
-            may_fail = [ImportError] if module.name.startswith(optional) else []
+            may_fail = [ImportError] if module.name.startswith(OPTIONAL_MODULES) else []
             with contextlib.suppress(*may_fail):
                 importlib.import_module(module.name)
     found = {kind for kind in _below(Value) if is_of_today(kind)}
