@@ -57,7 +57,7 @@ def test_random_plans_equal_numpy_exactly() -> None:
             assert found.tolist() == preview.tolist() == expected.tolist(), made
         used |= operations_of(traced)
         primes.add(check(traced.plan).primes)
-    assert (set(OPERATIONS) - used, primes) == ({"shift"}, {1, 2})
+    assert (set(OPERATIONS) - used, primes) == ({"shift", "check_range", "rank", "permute"}, {1, 2})
 
 
 @pytest.mark.timeout(1800)

@@ -50,7 +50,8 @@ def agrees(plan: Plan) -> bool:
 @pytest.mark.parametrize(("bits", "primes"), [(6, 1), (59, 2)])
 @pytest.mark.slow
 def test_every_operation_alone_and_all_together(bits: int, primes: int) -> None:
-    assert {step[0] for step in STEPS} == set(OPERATIONS) - {"shift"}
+    # test_sorting.py has the last three, which need other operands.
+    assert set(OPERATIONS) - {step[0] for step in STEPS} == {"shift", "check_range", "rank", "permute"}
     inputs = [signed(bits, 3, 4), signed(bits, 3, 4), signed(bits, 4, 2), PlanInput((), 0, 1)]
     assert [step for step in STEPS if not agrees(plan_of(inputs, step, constants=CONSTANTS))] == []
     whole = plan_of(inputs, *STEPS, constants=CONSTANTS, outputs=len(STEPS))
