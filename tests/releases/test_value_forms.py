@@ -21,6 +21,8 @@ pytestmark = [pytest.mark.slow, pytest.mark.processes]
 
 PROTOCOLS = {release: read_json(release, RECORD)["protocol"] for release in list_releases("values.json.xz")}
 """The newest protocol of each release."""
+STUDY_OPERATIONS = ("check_range", "permute", "rank")
+"""The operations that protocol 14 added to plans."""
 
 
 def in_protocol(protocol: int, described: dict[str, Any]) -> dict[str, Any]:
@@ -34,10 +36,23 @@ def test_no_field_was_removed_or_retyped_and_none_added_without_its_protocol(rel
     """A wider bound or a further word counts too: a ledger would take what it has refused in an old block."""
     released = json.loads(lzma.decompress((Path(__file__).parent / release / "values.json.xz").read_bytes()))
     today = whole_description(value_types())["types"]
+    operation = today["PlanStep"]["fields"]["operation"]
+    operation["words"] = [word for word in operation["words"] if word not in STUDY_OPERATIONS]
     changed = [
         name for name, was in released.items() if in_protocol(protocol, today[name]) != in_protocol(protocol, was)
     ]
     assert (len(released) > 200, changed) == (True, [])
+
+
+def test_no_transaction_holds_a_plan() -> None:
+    """The ledger sees only a plan's digest, so a later operation cannot change what it accepts. That older networks
+    and providers get no such plan is tested in tests/products/shares/world/test_range_checks.py."""
+    today = whole_description(value_types())["types"]
+    holders = {
+        held: [name for name, described in today.items() if f'"type": "{held}"' in json.dumps(described)]
+        for held in ("PlanStep", "Plan")
+    }
+    assert holders == {"PlanStep": ["Plan"], "Plan": []}
 
 
 def test_the_kinds_tiers_and_methods_are_those_that_each_release_can_check() -> None:

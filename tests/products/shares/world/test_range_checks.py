@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from typing import Any
 
 import pytest
@@ -99,6 +100,16 @@ async def assert_only_old_plans_run(world: World, error: type[Exception], words:
 def test_an_older_protocol_refuses_the_new_operations() -> None:
     async def story(world: World) -> None:
         await assert_only_old_plans_run(world, errors.OtherVersion, "needs protocol 14, but the network has 13")
+
+    play(story, providers=3, shares=True, protocol=13)
+
+
+def test_the_new_operations_are_refused_under_the_entry_of_older_plans() -> None:
+    async def story(world: World) -> None:
+        draft = draft_of(PLAN, inputs_for(PLAN))
+        mislabelled = dataclasses.replace(draft, program=replace(draft.program, entry="run"))
+        with pytest.raises(errors.BadPlan, match="could go to an older provider"):
+            await world.customers[0].submit(mislabelled)
 
     play(story, providers=3, shares=True, protocol=13)
 
