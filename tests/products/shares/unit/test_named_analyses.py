@@ -86,6 +86,46 @@ def test_poisson_regression_with_an_offset():
     assert_fit(run_split(analysis, table), *maximize(differentiate, x.shape[1]))
 
 
+@pytest.mark.parametrize("family", ["binomial", "poisson"])
+def test_a_weight_counts_a_row_as_often_as_it_says(family):
+    table = draw_trial().assign(exposure=lambda t: t["exposure"] - 1)
+    found = run_split(lambda t: qs.glm(t, "died", COVARIATES, family=family, weights="exposure"), table)
+    repeated = table.dropna().loc[lambda t: t.index.repeat(t["exposure"])].reset_index(drop=True)
+    x = np.column_stack([np.ones(len(repeated)), design(repeated)])
+
+    def differentiate(estimates):
+        fitted = np.exp(x @ estimates)
+        return x.T @ (repeated["died"] - fitted), x.T * fitted @ x
+
+    assert_fit(found, *(fit_logistic(repeated) if family == "binomial" else maximize(differentiate, x.shape[1])))
+
+
+@pytest.mark.parametrize("as_proportion", [False, True])
+def test_binomial_counts_and_weighted_proportions_equal_their_single_trials(as_proportion):
+    table = draw_trial(150).dropna().assign(failures=lambda t: t["exposure"] * 30)
+
+    def analysis(t):
+        if not as_proportion:
+            return qs.glm(t, ["visits", "failures"], COVARIATES, family="binomial")
+        trials = t["visits"] + t["failures"]
+        t = t.assign(share=(t["visits"] / trials).clip(0, 1), trials=trials)
+        return qs.glm(t, "share", COVARIATES, family="binomial", weights="trials")
+
+    single = [
+        table.loc[table.index.repeat(table[name])].assign(died=died) for name, died in (("visits", 1), ("failures", 0))
+    ]
+    assert_fit(run_split(analysis, table), *fit_logistic(pd.concat(single, ignore_index=True)))
+
+
+def test_a_fit_is_suppressed_if_weights_or_strata_leave_it_few_rows():
+    table = draw_trial(60).assign(weight=[1] * 6 + [0] * 54, stratum=[0, 0, 0, *range(1, 58)], relapsed=1)
+    for analysis in (
+        lambda t: qs.glm(t, "visits", ["age", "pressure"], family="poisson", weights="weight", iterations=2),
+        lambda t: qs.cox(t, "weeks", "relapsed", ["age"], strata="stratum", iterations=2),
+    ):
+        assert run_split(analysis, table).isna().all(axis=None)
+
+
 def test_linear_regression_has_the_intervals_of_the_t_distribution():
     table = draw_trial(30)
     found = run_split(lambda t: qs.glm(t, "pressure", ["age"], level=0.9), table).loc["age"]
@@ -94,23 +134,26 @@ def test_linear_regression_has_the_intervals_of_the_t_distribution():
     np.testing.assert_allclose(found[["coef", "std_err", "p_value", "high"]], expected, rtol=1e-8)
 
 
+@pytest.mark.parametrize("strata", [[], ["died", "exposure"]])
 @pytest.mark.parametrize("ties", ["efron", "breslow"])
-def test_cox_regression_with_many_ties(ties):
+def test_cox_regression_with_many_ties(ties, strata):
     table = draw_trial()
     used = table.dropna()
     x, time, event = design(used), used["weeks"].to_numpy(), used["relapsed"].to_numpy() == 1
+    stratum = used.groupby(strata).ngroup().to_numpy() if strata else time * 0
 
     def differentiate(estimates):
         gradient, information = x[event].sum(0), 0
-        for moment in np.unique(time[event]):
-            tied = event & (time == moment)
+        for moment, own in set(zip(time[event], stratum[event], strict=True)):
+            at_risk = (time >= moment) & (stratum == own)
+            tied = event & at_risk & (time == moment)
             for done in range(tied.sum()):
-                weights = np.exp(x @ estimates) * ((time >= moment) - (ties == "efron") * tied * done / tied.sum())
+                weights = np.exp(x @ estimates) * (at_risk - (ties == "efron") * tied * done / tied.sum())
                 gradient = gradient - np.average(x, 0, weights)
                 information = information + np.cov(x.T, aweights=weights, ddof=0)
         return gradient, information
 
-    found = run_split(lambda t: qs.cox(t, "weeks", "relapsed", COVARIATES, ties=ties), table)
+    found = run_split(lambda t: qs.cox(t, "weeks", "relapsed", COVARIATES, strata=strata, ties=ties), table)
     assert_fit(found, *maximize(differentiate, x.shape[1]))
 
 

@@ -25,6 +25,9 @@ from quorate.products.shares.client.tracing.secret import Secret
 
 INTERCEPT = "Intercept"
 COVARIATES_MAX = 32
+COUNT_MAX = 1 << 20
+_COUNTS = "integers from 0 to a million"
+_ROUNDING = Fraction(1, 1 << 20)
 
 
 class _Data:
@@ -33,7 +36,7 @@ class _Data:
     def __init__(self, table: Any, names: Sequence[str | None], level: float = 0.5) -> None:
         _require(isinstance(table, SecretFrame), "a named analysis needs a secret table", 'use style="pandas"')
         _require(0 < level < 1, f"the level {level} is not between 0 and 1", "pass a level such as 0.95")
-        used = [name for name in names if name is not None]
+        used = [name for name in dict.fromkeys(names) if name is not None]
         self.frame = table[used].dropna()
         first = self.frame[used[0]].cells.values
         self.tracing = first.tracing
@@ -53,6 +56,36 @@ class _Data:
         is_valid = x.unit == 1 and x.gate.low >= 0 and x.gate.high <= high
         _require(is_valid, f"the range of {name} must have only {what}", "declare that range, or compute such a column")
         return x
+
+    def fill(self, number: int) -> Scaled:
+        """Return a column that has this number in every row."""
+        constant = self.keep.constant
+        return self.keep.after("multiply", constant(0)).after("add", constant(number)).read_as("i")
+
+    def read_weights(self, name: str | None) -> Scaled:
+        return self.fill(1) if name is None else self.read_counts(name, COUNT_MAX, _COUNTS)
+
+    def read_binomial(self, names: Sequence[str], weights: Scaled) -> tuple[Scaled, Scaled, bool]:
+        """Return the successes and the trials of each row, and whether the successes can be fractions."""
+        if names[1:]:
+            successes, failures = (self.read_counts(name, COUNT_MAX, _COUNTS) for name in names)
+            return _weigh(successes, weights), _weigh(successes.after("add", failures), weights), False
+        x = self.read(names[0])
+        # The range of a computed proportion is too wide, because it ignores that the numerator is part of the divisor.
+        fix = "declare that range, limit a computed proportion with clip(0, 1), or pass [successes, failures]"
+        is_valid = x.gate.low >= 0 and x.gate.high * x.unit <= 1 + _ROUNDING
+        _require(is_valid, f"the range of {names[0]} must have only 0 and 1, or proportions between them", fix)
+        return _weigh(x if x.unit == 1 else to_binary_point(x), weights), weights, x.unit != 1
+
+    def read_strata(self, names: Sequence[str]) -> Scaled:
+        """Return a column whose integers are equal in two rows if all these columns are."""
+        combined = self.fill(0)
+        for name in names:
+            value: Any = self.frame[name].cells.values.value
+            x = require_exact(value, "a stratum")
+            size = x.constant(x.gate.high - x.gate.low + 1)
+            combined = x if name == names[0] else combined.after("multiply", size).after("add", x)
+        return combined
 
     def read_covariates(self, names: Sequence[str]) -> dict[str, Scaled]:
         """Return the covariates by their labels. Each category but the first of a column of text becomes one."""
@@ -83,19 +116,27 @@ def _require(holds: bool, message: str, fix: str) -> None:
         raise NotOnShares(message, fix=fix)
 
 
-def _list_names(covariates: str | Sequence[str], iterations: int) -> list[str]:
+def _weigh(x: Scaled, weights: Scaled) -> Scaled:
+    return x if (weights.gate.low, weights.gate.high) == (1, 1) else x.after("multiply", weights)
+
+
+def _list_names(names: str | Sequence[str]) -> list[str]:
+    return [names] if isinstance(names, str) else list(names)
+
+
+def _require_iterations(iterations: int) -> None:
     is_valid = isinstance(iterations, int) and 1 <= iterations <= ITERATIONS_MAX
     _require(is_valid, f"a fit cannot have {iterations} iterations", f"pass 1 to {ITERATIONS_MAX}")
-    return [covariates] if isinstance(covariates, str) else list(covariates)
 
 
 def glm(
     table: Any,
-    outcome: str,
+    outcome: str | Sequence[str],
     covariates: Sequence[str],
     *,
     family: str = "gaussian",
     offset: str | None = None,
+    weights: str | None = None,
     level: float = 0.95,
     iterations: int = 9,
 ) -> Any:
@@ -103,10 +144,11 @@ def glm(
 
     Args:
         table: A table in a program with `style="pandas"`.
-        outcome: The name of the column to explain.
+        outcome: The name of the column to explain. For "binomial", also two names: the successes and the failures.
         covariates: The names of the explaining columns. For a column of text, the first category is the reference.
-        family: "gaussian" for least squares, "binomial" for an outcome of 0 and 1, or "poisson" for counts.
+        family: "gaussian" for least squares, "binomial" for 0 and 1 or proportions, or "poisson" for counts.
         offset: For "poisson", the name of a column that is added to the linear score, such as the log of an exposure.
+        weights: For "binomial" and "poisson", the name of a column that says how many observations each row stands for.
         level: The confidence level of the intervals.
         iterations: The number of steps of Newton's method. All are computed and paid for.
 
@@ -119,23 +161,27 @@ def glm(
     families = ("gaussian", "binomial", "poisson")
     _require(family in families, f"there is no family {family!r}", f"use one of {', '.join(families)}")
     _require(offset is None or family == "poisson", "only the family poisson has an offset", "omit the offset")
-    names = _list_names(covariates, iterations)
-    data = _Data(table, [outcome, *names, offset], level)
+    _require(weights is None or family != "gaussian", "the family gaussian has no weights", "omit the weights")
+    _require_iterations(iterations)
+    outcomes, names = _list_names(outcome), _list_names(covariates)
+    is_valid = len(outcomes) == 1 or (len(outcomes), family) == (2, "binomial")
+    _require(is_valid, f"there are {len(outcomes)} outcomes", "name one column, or two for the family binomial")
+    data = _Data(table, [*outcomes, *names, offset, weights], level)
     columns = data.read_covariates(names)
     labels = [INTERCEPT, *columns]
     if family == "gaussian":
-        values = [*columns.values(), data.read(outcome)]
+        values = [*columns.values(), data.read(outcomes[0])]
         (sums,) = call_routine("linear", [data.keep, *values])
         units = [Fraction(1), *(x.unit for x in values)]
         return record_step("linear table", *data.open([sums.read_as("i")]), units, labels, level, gap=True)
+    repeats = data.read_weights(weights)
     if family == "binomial":
-        routine = "logistic"
-        operands = [data.read_counts(outcome, 1, "0 and 1")]
+        successes, trials, is_fractional = data.read_binomial(outcomes, repeats)
+        found = call_routine("logistic", [data.keep, successes, trials, *columns.values()], [iterations, is_fractional])
     else:
-        routine = "poisson"
-        shift = data.keep.after("multiply", data.keep.constant(0)) if offset is None else data.read(offset)
-        operands = [data.read_counts(outcome, 1 << 20, "integers from 0 to a million"), to_binary_point(shift)]
-    found = call_routine(routine, [data.keep, *operands, *columns.values()], [iterations])
+        totals = _weigh(data.read_counts(outcomes[0], COUNT_MAX, _COUNTS), repeats)
+        shift = to_binary_point(data.fill(0) if offset is None else data.read(offset))
+        found = call_routine("poisson", [data.keep, totals, repeats, shift, *columns.values()], [iterations])
     return data.tabulate_fit(found, columns, labels, level)
 
 
@@ -145,6 +191,7 @@ def cox(
     event: str,
     covariates: Sequence[str],
     *,
+    strata: str | Sequence[str] = (),
     ties: str = "efron",
     level: float = 0.95,
     iterations: int = 7,
@@ -156,6 +203,7 @@ def cox(
         time: The name of the column with the time of the event or of censoring.
         event: The name of the column that is 1 for an event, and 0 for censoring.
         covariates: The names of the explaining columns. For a column of text, the first category is the reference.
+        strata: The names of columns. Each combination of their values has its own baseline hazard.
         ties: "efron", as in R and lifelines, or "breslow", as in statsmodels.
         level: The confidence level of the intervals.
         iterations: The number of steps of Newton's method. All are computed and paid for.
@@ -164,11 +212,12 @@ def cox(
         A DataFrame like that of `glm`. The coefficients are the logarithms of the hazard ratios.
     """
     _require(ties in ("efron", "breslow"), f"there is no method {ties!r} for ties", "use efron or breslow")
-    names = _list_names(covariates, iterations)
-    data = _Data(table, [time, event, *names], level)
+    _require_iterations(iterations)
+    names, strata = _list_names(covariates), [*dict.fromkeys(_list_names(strata))]
+    data = _Data(table, [time, event, *names, *strata], level)
     columns = data.read_covariates(names)
-    operands = [data.keep, data.read_time(time), data.read_counts(event, 1, "0 and 1"), *columns.values()]
-    found = call_routine("cox", operands, [iterations, ties == "efron"])
+    follow_up = [data.read_time(time), data.read_counts(event, 1, "0 and 1"), data.read_strata(strata)]
+    *found, _ = call_routine("cox", [data.keep, *follow_up, *columns.values()], [iterations, ties == "efron"])
     return data.tabulate_fit(found, columns, list(columns), level)
 
 

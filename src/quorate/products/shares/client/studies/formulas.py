@@ -29,6 +29,8 @@ _TOO_INTRICATE = "the plan is too intricate to be explained to an owner", "use f
 _SIGNS = {"add": "+", "subtract": "-", "less": "<", "equal": "=="}
 _OPPOSITES = {"less": ">=", "equal": "!="}
 _MODEL_NAMES = {"logistic": "a logistic", "poisson": "a Poisson", "cox": "a Cox"}
+_MODEL_OPTIONS = {"logistic": {"weights": "1"}, "poisson": {"weights": "1", "offset": "0"}, "cox": {"strata": "0"}}
+"""The operands between a model's outcome and its covariates, and how they read if they are not used."""
 
 
 class Formula(NamedTuple):
@@ -261,7 +263,11 @@ def _describe_routine(step: OutlineStep, given: Sequence[Described], results: Se
     else:
         assert name in MODELS
         text = _describe_model(name, texts[1:])
-    return [Formula(text + rows, factor, is_atom=False)] * len(results)
+    formula = Formula(text + rows, factor, is_atom=False)
+    if name == "cox":
+        count = Formula(f"the number of events {texts[2]} with another row at risk{rows}", is_atom=False)
+        return [*[formula] * (len(results) - 1), count]
+    return [formula] * len(results)
 
 
 def _describe_model(name: str, texts: list[str]) -> str:
@@ -270,8 +276,9 @@ def _describe_model(name: str, texts: list[str]) -> str:
     outcome, *covariates = texts
     if name == "cox":
         outcome = f"the time {outcome} and the event {covariates.pop(0)}"
-    if name == "poisson" and (offset := covariates.pop(0)) != "0":
-        outcome += f" with the offset {offset}"
+    for option, default in _MODEL_OPTIONS[name].items():
+        if (text := covariates.pop(0)) != default:
+            outcome += f" with the {option} {text}"
     return (
         f"{_MODEL_NAMES[name]} regression of {outcome} on {', '.join(covariates)}: its coefficients, gradient and "
         "information matrix, and the mean and rough spread of each covariate"

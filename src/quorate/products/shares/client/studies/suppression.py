@@ -12,12 +12,11 @@ from typing import NamedTuple, TypeAlias
 
 from quorate.model.shares.study_outline import OutlineStep
 from quorate.products.shares.client.studies.layouts import Layout
-from quorate.products.shares.client.studies.operations import ELEMENTWISE, MODELS, MOVES, SUMS, require
+from quorate.products.shares.client.studies.operations import ELEMENTWISE, FIRST_COVARIATE, MOVES, SUMS, require
 from quorate.products.shares.client.tracing.routines.fixed import Fixed, concatenate, stack_columns
 
 ROWS_PER_COEFFICIENT = 3
 """With fewer rows, a model's coefficients come close to describing single ones."""
-_FIRST_COVARIATE = {"linear": 1, "logistic": 2, "poisson": 3, "cox": 3}
 
 
 class Condition(NamedTuple):
@@ -231,18 +230,23 @@ class Suppression:
     def _summarize(self, name: str, given: Sequence[Guarded], results: Sequence[Fixed]) -> list[Guard]:
         """Guard a routine whose first operand is a mask, or a matrix of them. Its doubts are by group."""
         masks = given[0].x
-        least = ROWS_PER_COEFFICIENT * (len(given) - 1) if name in MODELS else 0
-        doubts = [*self._doubt(masks.sum(), least)]
-        for one in given[1:]:
+        covariates = given[FIRST_COVARIATE.get(name, len(given)) :]
+        coefficients = len(covariates)
+        if name in ("logistic", "poisson"):
+            coefficients += 1  # the intercept
+            if (weights := given[2].x).gate.low < 1:
+                masks *= weights.constant(0).less(weights)
+        doubts = [*self._doubt(masks.sum(), ROWS_PER_COEFFICIENT * coefficients)]
+        # Strata may be small, as with matched pairs. The events that remain informative are counted instead.
+        for one in [*given[1:3], *covariates] if name == "cox" else given[1:]:
             conditions = one.guard.all_conditions if one.x.gate.low < one.x.gate.high else ()
             aligned = [
                 c._replace(holds=c.holds.reshape(*c.holds.shape, *[1] * (len(masks.shape) - 1))) for c in conditions
             ]
             doubts += self._check(masks, aligned, Fixed.sum)
         inherited = _collapse(_collect_doubts(given))
-        if name in MODELS:
-            doubts += self._check_overlaps(masks, given[_FIRST_COVARIATE[name] :])
-        if name == "kaplan_meier":
+        doubts += self._check_overlaps(masks, covariates)
+        if name in ("kaplan_meier", "cox"):
             doubts += self._doubt(results[-1])
         if name not in ("quantiles", "kaplan_meier"):
             return [Guard(doubts=(*inherited, *_collapse(doubts)))] * len(results)

@@ -8,9 +8,11 @@ from fractions import Fraction
 from quorate.products.shares.client.tracing.recorder import Scaled
 from quorate.products.shares.client.tracing.routines import nonlinear, regressions, sorted_rows, survival
 from quorate.products.shares.client.tracing.routines.fixed import Fixed
+from quorate.products.shares.client.tracing.routines.regressions import FollowUp, Outcome
 
 ARGUMENT_POINT = 26
-"""The number of bits after the point in the argument of exp and of the sigmoid, and in the offset of a regression."""
+"""The number of bits after the point in the argument of exp and of the sigmoid, and in a regression's offset or
+proportions."""
 ITERATIONS_MAX = 30
 
 ROUTINES: dict[str, Callable[[Sequence[Fixed], Sequence[int]], Sequence[Fixed]]] = {
@@ -24,11 +26,13 @@ ROUTINES: dict[str, Callable[[Sequence[Fixed], Sequence[int]], Sequence[Fixed]]]
     "ranks": lambda x, _: [sorted_rows.rank_rows(x[1], x[0])],
     "quantiles": lambda x, levels: [sorted_rows.find_quantiles(x[1], x[0], levels[0], levels[1:])],
     "linear": lambda x, _: [regressions.sum_cross_products(x[0], x[1:])],
-    "logistic": lambda x, options: regressions.fit_logistic(x[0], x[1], x[2:], options[0]),
-    "poisson": lambda x, options: regressions.fit_poisson(
-        x[0], x[1], x[2].with_point(ARGUMENT_POINT), x[3:], options[0]
+    "logistic": lambda x, options: regressions.fit_logistic(
+        x[0], Outcome(x[1].with_point(ARGUMENT_POINT if options[1] else 0), x[2]), x[3:], options[0]
     ),
-    "cox": lambda x, options: regressions.fit_cox(x[0], x[1], x[2], x[3:], options),
+    "poisson": lambda x, options: regressions.fit_poisson(
+        x[0], Outcome(x[1], x[2]), x[3].with_point(ARGUMENT_POINT), x[4:], options[0]
+    ),
+    "cox": lambda x, options: regressions.fit_cox(x[0], FollowUp(x[1], x[2], x[3]), x[4:], options),
     "kaplan_meier": lambda x, times: survival.estimate_survival(x[0], x[1], x[2], times),
     "logrank": lambda x, _: survival.sum_logrank(x[0], x[1], x[2]),
 }

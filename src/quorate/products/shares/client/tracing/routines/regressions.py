@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from fractions import Fraction
+from typing import NamedTuple
 
 import numpy as np
 
@@ -50,57 +51,82 @@ def _multiply_columns(x: Fixed, y: Fixed) -> Fixed:
     return multiply_rounded(x.transpose(), y, 24, is_matmul=True)
 
 
-def fit_logistic(keep: Fixed, outcome: Fixed, columns: Sequence[Fixed], iterations: int) -> list[Fixed]:
+class Outcome(NamedTuple):
+    """A row stands for `weights` observations, an integer, whose outcomes add up to `totals`."""
+
+    totals: Fixed
+    weights: Fixed
+
+    def differentiate(self, design: Fixed, fitted: Fixed, variances: Fixed, limits: Limits) -> Derivatives:
+        """Return the derivatives, from the mean and the variance of one observation of each row."""
+        if (self.weights.gate.low, self.weights.gate.high) != (1, 1):
+            fitted, variances = (x * self.weights.as_column() for x in (fitted, variances))
+        return _differentiate(design, self.totals.as_column() - fitted, variances, limits)
+
+
+def fit_logistic(keep: Fixed, outcome: Outcome, columns: Sequence[Fixed], iterations: int) -> list[Fixed]:
     covariates = newton.standardize(columns, keep)
     design = concatenate([keep.as_column(), covariates.matrix], 1)
 
     def differentiate(score: Fixed) -> Derivatives:
         fitted = sigmoid(score).round(24)
-        return _differentiate(design, outcome.as_column() - fitted, (fitted * (1 - fitted)).round(24), Limits())
+        return outcome.differentiate(design, fitted, (fitted * (1 - fitted)).round(24), Limits())
 
     start = keep.constant(np.zeros((design.shape[1], 1), int), newton.COEFFICIENT_POINT)
-    return _solve(Problem(design, differentiate, start, 4 * keep.gate.size, None), covariates, keep, iterations)
+    size = 4 * keep.gate.size * max(outcome.weights.gate.high, 1)
+    return _solve(Problem(design, differentiate, start, size, None), covariates, keep, iterations)
 
 
-def fit_poisson(keep: Fixed, outcome: Fixed, offset: Fixed, columns: Sequence[Fixed], iterations: int) -> list[Fixed]:
+def fit_poisson(keep: Fixed, outcome: Outcome, offset: Fixed, columns: Sequence[Fixed], iterations: int) -> list[Fixed]:
     covariates = newton.standardize(columns, keep)
     design = concatenate([keep.as_column(), covariates.matrix], 1)
-    score_max = min(outcome.gate.high.bit_length() * 7 // 10 + 2, EXP_ARGUMENT_MAX)
+    totals, weights = outcome
+    score_max = min(totals.gate.high.bit_length() * 7 // 10 + 2, EXP_ARGUMENT_MAX)
 
     def differentiate(score: Fixed) -> Derivatives:
         limits = Limits()
         score = (score + (offset * keep).as_column()).at_least(-EXP_ARGUMENT_MAX)
         fitted = exp(limits.clamp(score, -EXP_ARGUMENT_MAX, score_max)).round(22)
-        return _differentiate(design, outcome.as_column() - fitted, fitted, limits)
+        return outcome.differentiate(design, fitted, fitted, limits)
 
-    count = keep.sum().at_least(1)
-    mean_offset = divide((offset * keep).sum(), count).round(newton.COEFFICIENT_POINT)
-    intercept = (log(outcome.dot(keep).at_least(1)) - log(count) - mean_offset).round(newton.COEFFICIENT_POINT)
-    start = intercept.clamp(-30, 30) * keep.constant(np.eye(design.shape[1], 1, dtype=int))
-    size = 4 * keep.gate.size * max(outcome.gate.high, 1)
+    mean_offset = divide((offset * keep).sum(), keep.sum().at_least(1)).round(newton.COEFFICIENT_POINT)
+    intercept = log(totals.dot(keep).at_least(1)) - log(weights.dot(keep).at_least(1)) - mean_offset
+    first = keep.constant(np.eye(design.shape[1], 1, dtype=int))
+    start = intercept.round(newton.COEFFICIENT_POINT).clamp(-30, 30) * first
+    size = 4 * keep.gate.size * max(totals.gate.high, 1)
     return _solve(Problem(design, differentiate, start, size, keep), covariates, keep, iterations)
 
 
-def order_by_time(time: Fixed, event: Fixed) -> LaterRows:
+def order_by_time(time: Fixed, event: Fixed, strata: Fixed | None = None) -> LaterRows:
     """Order the rows so that, at one time, events come before censorings. An event's inclusive sum is its risk set."""
-    return LaterRows(time * 2 + (1 - event))
+    return LaterRows(time * 2 + (1 - event), strata)
+
+
+class FollowUp(NamedTuple):
+    """How long each row was observed, and whether that ended with an event. Each stratum has its own risk sets."""
+
+    time: Fixed
+    event: Fixed
+    strata: Fixed
 
 
 class _CoxLikelihood:
     """The partial likelihood of Cox regression.
 
     With Efron's method, the l-th of d tied events leaves the fraction l / d of all of them out of its risk set. With
-    Breslow's, that fraction is 0.
+    Breslow's, that fraction is 0. `informative_events` counts the events at which another row is at risk too.
     """
 
-    def __init__(self, keep: Fixed, time: Fixed, event: Fixed, design: Fixed, *, is_efron: bool) -> None:
+    def __init__(self, keep: Fixed, follow_up: FollowUp, design: Fixed, *, is_efron: bool) -> None:
+        time, event, strata = follow_up
         self._design = design
         self._keep = keep.as_column()
         self._event = (event * keep).as_column()
-        self._later = order_by_time(time, event)
+        self._later = order_by_time(time, event, strata if strata.gate.low < strata.gate.high else None)
+        counts = self._later.sum(self._keep)
+        self.informative_events = (self._event * keep.constant(1).less(counts.inclusive)).sum_all()
         self._fraction = None
         if is_efron:
-            counts = self._later.sum(self._keep)
             tied = (counts.inclusive - counts.strict).at_least(1)
             self._fraction = divide(counts.partial - counts.strict - 1, tied).round(20).clamp(0, 1)
 
@@ -127,11 +153,14 @@ class _CoxLikelihood:
         return Derivatives(gradient, information - _multiply_columns(means, means), limits)
 
 
-def fit_cox(keep: Fixed, time: Fixed, event: Fixed, columns: Sequence[Fixed], options: Sequence[int]) -> list[Fixed]:
-    """`options` are the number of iterations, and 1 for Efron's method or 0 for Breslow's."""
+def fit_cox(keep: Fixed, follow_up: FollowUp, columns: Sequence[Fixed], options: Sequence[int]) -> list[Fixed]:
+    """`options` are the number of iterations, and 1 for Efron's method or 0 for Breslow's.
+
+    A further last result counts the events on which the fit rests. It serves the suppression, and is not opened.
+    """
     iterations, is_efron = options
     covariates = newton.standardize(columns, keep)
-    likelihood = _CoxLikelihood(keep, time, event, covariates.matrix, is_efron=bool(is_efron))
+    likelihood = _CoxLikelihood(keep, follow_up, covariates.matrix, is_efron=bool(is_efron))
     start = keep.constant(np.zeros((len(columns), 1), int), newton.COEFFICIENT_POINT)
     problem = Problem(covariates.matrix, likelihood.differentiate, start, 8 * keep.gate.size, keep)
-    return _solve(problem, covariates, keep, iterations)
+    return [*_solve(problem, covariates, keep, iterations), likelihood.informative_events]

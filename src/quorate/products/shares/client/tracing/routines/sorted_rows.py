@@ -99,24 +99,37 @@ class LaterRows:
     """Adds up values over the rows whose key is larger than each row's own, such as those that are still at risk.
 
     Each row is sorted three times, in descending order. The middle copy has the value, and the outer two read a running
-    sum before and after all equal keys.
+    sum before and after all equal keys. With `strata`, only the rows of the same stratum count: a fourth copy, which is
+    sorted after all keys of its stratum, takes the value out of the running sum again.
     """
 
-    def __init__(self, keys: Fixed) -> None:
+    def __init__(self, keys: Fixed, strata: Fixed | None = None) -> None:
         self._rows = keys.shape[0]
-        self._positions = concatenate([-keys] * 3).step("rank")
+        self._is_stratified = strata is not None
+        copies = [keys] * 3
+        if strata is not None:
+            floors = strata * (keys.gate.high - keys.gate.low + 1)
+            copies = [floors + (keys - keys.gate.low)] * 3 + [floors]
+        self._positions = (-concatenate(copies)).step("rank")
+
+    def _sort(self, copies: Sequence[Fixed], fourth: Fixed) -> Fixed:
+        return concatenate([*copies, fourth] if self._is_stratified else copies).permute(self._positions)
+
+    def _select_copy(self, sums: Fixed, copy: int) -> Fixed:
+        return sums.rows(copy * self._rows, self._rows)
 
     def sum(self, x: Fixed) -> LaterSums:
         zeros = _fill(x, self._rows)
-        running = concatenate([zeros, x, zeros]).permute(self._positions).cumsum()
-        sums = running.permute(self._positions, is_inverse=True)
-        return LaterSums(*(sums.rows(block * self._rows, self._rows) for block in range(3)))
+        sums = self._sort([zeros, x, zeros], -x).cumsum().permute(self._positions, is_inverse=True)
+        return LaterSums(*(self._select_copy(sums, copy) for copy in range(3)))
 
     def spread(self, strict: Fixed, inclusive: Fixed) -> Fixed:
         """Return for each row the sum of these weights over the rows whose strict or inclusive sum contains it."""
-        ordered = concatenate([strict, _fill(strict, self._rows), inclusive]).permute(self._positions)
+        zeros = _fill(strict, self._rows)
+        ordered = self._sort([strict, zeros, inclusive], zeros)
         sums = ordered.reverse().cumsum().reverse().permute(self._positions, is_inverse=True)
-        return sums.rows(self._rows, self._rows)
+        own = self._select_copy(sums, 1)
+        return own - self._select_copy(sums, 3) if self._is_stratified else own
 
 
 def rank_rows(x: Fixed, keep: Fixed) -> Fixed:
