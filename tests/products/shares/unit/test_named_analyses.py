@@ -71,6 +71,22 @@ def test_logistic_regression_on_shares_with_a_filter_a_factor_and_missing_cells(
     np.testing.assert_allclose(found["high"] - found["low"], 2 * 1.959964 * errors, rtol=1e-4)
 
 
+def test_nearly_dependent_covariates_such_as_powers_are_fitted():
+    def add_powers(t):
+        return t.assign(square=t["age"] ** 2, cube=t["age"] ** 3)
+
+    table, names = draw_trial(), ["age", "square", "cube"]
+    found = run_split(lambda t: qs.glm(add_powers(t), "died", names, family="binomial"), table)
+    x = np.column_stack([np.ones(len(table)), add_powers(table)[names]])
+
+    def differentiate(estimates):
+        fitted = 1 / (1 + np.exp(-x @ estimates))
+        return x.T @ (table["died"] - fitted), x.T * (fitted * (1 - fitted)) @ x
+
+    assert np.linalg.cond(np.corrcoef(x[:, 1:].T)) > 10_000
+    assert_fit(found, *maximize(differentiate, 4))
+
+
 def test_poisson_regression_with_an_offset():
     def analysis(t):
         return qs.glm(t.assign(time=np.log(t["exposure"])), "visits", COVARIATES, family="poisson", offset="time")

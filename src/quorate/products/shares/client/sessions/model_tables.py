@@ -11,7 +11,7 @@ from typing import Any
 
 import numpy as np
 import pandas as pd
-from scipy import stats
+from scipy import linalg, stats
 
 from quorate.errors import InvalidField
 from quorate.products.shares.client.sessions.postprocessing import ON_CLIENT
@@ -20,7 +20,8 @@ SCORE_CHANGE_MAX = 3e-4
 """A fit has converged if one more step changes the linear score by less than this, as a weighted root mean square."""
 STEP_MAX = 0.01
 """If the covariates separate the outcomes, the changing rows have no weight. So the step itself is limited too."""
-CONDITION_MAX = 1e6
+CONDITION_MAX = 1e7
+"""Beyond this condition number of the standardized covariates, the fit would rest on the errors of rounding."""
 _DEPENDENT = "omit any covariate that is constant, or is a linear combination of the others"
 
 
@@ -61,7 +62,7 @@ def _tabulate_fit(
 ) -> Any:
     """`opened` has the results of a routine that uses Newton's method. Each covariate was first mapped to the interval
     from 0 to 1, and `placings` has the offset and the width of that map, and the scale of a constant covariate."""
-    coefficients, gradient, information, centres, scales, is_clamped = map(np.asarray, opened)
+    coefficients, gradient, information, centres, scales, whitening, is_clamped = map(np.asarray, opened)
     if np.isnan(information).any():
         return _tabulate_gaps(names)
     has_intercept = len(names) > len(placings)
@@ -71,7 +72,10 @@ def _tabulate_fit(
     if (scales == largest_scales).any():
         message = f"{names[has_intercept + int(scales.argmax())]} is constant, or varies too little within its range"
         raise InvalidField(message, field=field, fix="omit that covariate, or declare a narrower range for it")
-    covariance = _invert(information, field)
+    _require_regular(information, field)
+    covariance = np.linalg.inv(information)
+    unwhiten = linalg.block_diag(np.eye(int(has_intercept)), whitening)
+    _require_regular(unwhiten @ covariance @ unwhiten.T, field)
     step = covariance @ gradient.ravel()
     change = step @ gradient.ravel() / np.diagonal(information).mean()
     if is_clamped or not (change < SCORE_CHANGE_MAX**2 and abs(step).max() < STEP_MAX):
@@ -79,15 +83,15 @@ def _tabulate_fit(
     back = np.diag([*[1.0] * has_intercept, *(scales / widths)])
     if has_intercept:
         back[0, 1:] = -(offsets / widths + centres) * scales
+    back = back @ unwhiten
     estimates = back @ (coefficients.ravel() + step)
     return _tabulate(names, estimates, np.diagonal(back @ covariance @ back.T), level, stats.norm)
 
 
-def _invert(information: Any, field: str) -> Any:
-    eigenvalues = np.linalg.eigvalsh(information)
+def _require_regular(matrix: Any, field: str) -> None:
+    eigenvalues = np.linalg.eigvalsh(matrix)
     if not eigenvalues[0] * CONDITION_MAX > eigenvalues[-1] > 0:
         raise _describe_divergence(field)
-    return np.linalg.inv(information)
 
 
 def _describe_divergence(field: str) -> InvalidField:

@@ -281,5 +281,5 @@ def _describe_model(name: str, texts: list[str]) -> str:
             outcome += f" with the {option} {text}"
     return (
         f"{_MODEL_NAMES[name]} regression of {outcome} on {', '.join(covariates)}: its coefficients, gradient and "
-        "information matrix, and the mean and rough spread of each covariate"
+        "information matrix, and the means, spreads and correlations of the covariates"
     )

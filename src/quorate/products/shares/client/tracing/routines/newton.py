@@ -1,7 +1,8 @@
 """Fits a model on shares by Newton's method, for a fixed number of iterations.
 
-The covariates are standardized on shares, so that fixed-point numbers suit any units. The client takes one last step in
-floating point from the opened gradient and information matrix. The size of that step shows whether the fit converged.
+The covariates are standardized and decorrelated on shares, so that fixed-point numbers suit any units, and also powers
+and interactions. The client takes one last step in floating point from the opened gradient and information matrix. The
+size of that step shows whether the fit converged.
 """
 
 from __future__ import annotations
@@ -23,8 +24,11 @@ COEFFICIENT_POINT = 22
 SCORE_POINT = 24
 _COEFFICIENT_MAX = 32
 _INVERSE_MAX = 4096
-_INVERSE_STEPS_FIRST = 10
+_INVERSE_STEPS_FIRST = 7
 _INVERSE_STEPS = 4
+_WHITENING_STEPS = [(19, 16)] * 9 + [(12, 4)]
+"""Each pair (a, b) maps a singular value s to s * (a - b * s^2) / 8. The first kind multiplies a small one by 2.4, and
+keeps a large one between 0.37 and 1. The last moves them all closer to 1."""
 
 
 class Limits:
@@ -45,15 +49,16 @@ class Limits:
 
 
 class Covariates(NamedTuple):
-    """The covariates as the columns of `matrix`, with means near 0 and variances from 0.5 to 2, and 0 in dropped rows.
+    """The covariates as the columns of `matrix`, with means near 0, variances up to 1, and 0 in dropped rows.
 
-    A column is (x - `centres`) * `scales`, where x is the covariate after `fit_into_unit`. `outliers` is 0 unless one
-    had to be clamped.
+    A row is ((x - `centres`) * `scales`) @ `whitening`, where x has the covariates after `fit_into_unit`. `outliers` is
+    0 unless one had to be clamped.
     """
 
     matrix: Fixed
     centres: Fixed
     scales: Fixed
+    whitening: Fixed
     outliers: Fixed
 
 
@@ -84,8 +89,31 @@ def standardize(columns: Sequence[Fixed], keep: Fixed) -> Covariates:
     limits = count * x.constant([2 << 2 * at for at in range(SCALE_BITS)], 2 * SCALE_BITS)
     scales = count_halvings(squares, limits).with_point(0)
     outliers = Limits()
-    matrix = outliers.clamp(((x - centres) * scales).round(16) * kept, -DEVIATIONS_MAX, DEVIATIONS_MAX)
-    return Covariates(matrix, centres, scales, outliers.count_exceeded(keep.constant(0)))
+    matrix = outliers.clamp(((x - centres) * scales).round(22) * kept, -DEVIATIONS_MAX, DEVIATIONS_MAX)
+    whitening = _find_whitening(divide(multiply_rounded(matrix.transpose(), matrix, 32, is_matmul=True), count))
+    matrix = multiply_rounded(matrix, whitening, 16, is_matmul=True) * kept
+    matrix = outliers.clamp(matrix, -DEVIATIONS_MAX, DEVIATIONS_MAX)
+    return Covariates(matrix, centres, scales, whitening, outliers.count_exceeded(keep.constant(0)))
+
+
+def _find_whitening(covariance: Fixed) -> Fixed:
+    """Approximate the inverse square root of a matrix whose diagonal is at most 2, by the Newton-Schulz iteration.
+
+    Any invertible result gives the same fit, since the client undoes it. A poor one only keeps the fit from converging.
+    """
+    count = covariance.shape[0]
+    halvings = ((2 * count - 1).bit_length() + 1) // 2
+    identity = covariance.constant(np.eye(count, dtype=int))
+    whitening = identity.with_point(halvings)
+    whitened = covariance.with_point(covariance.point + 2 * halvings).round(30)
+    for linear, cubic in _WHITENING_STEPS:
+        whitened = whitened.clamp(-1, 1)
+        factor = identity * linear - whitened * cubic
+        factor = factor.with_point(factor.point + 3).round(26)
+        whitening = multiply_rounded(whitening, factor, 20, is_matmul=True).clamp(-_INVERSE_MAX, _INVERSE_MAX)
+        whitened = multiply_rounded(factor.transpose(), whitened, 30, is_matmul=True).clamp(-4, 4)
+        whitened = multiply_rounded(whitened, factor, 30, is_matmul=True)
+    return whitening
 
 
 class Problem(NamedTuple):

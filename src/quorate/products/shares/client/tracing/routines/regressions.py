@@ -39,7 +39,8 @@ def _solve(problem: Problem, covariates: Covariates, keep: Fixed, iterations: in
     """Fit the model, and return what the client needs. The last result is 1 if a value had to be clamped."""
     coefficients, (gradient, information, limits) = newton.fit(problem, iterations)
     is_clamped = keep.constant(0).less(limits.count_exceeded(covariates.outliers))
-    return [coefficients, gradient, information, covariates.centres, covariates.scales, is_clamped]
+    _, centres, scales, whitening, _ = covariates
+    return [coefficients, gradient, information, centres, scales, whitening, is_clamped]
 
 
 def _differentiate(design: Fixed, residuals: Fixed, weights: Fixed, limits: Limits) -> Derivatives:
