@@ -220,6 +220,18 @@ def test_a_fit_that_has_not_converged_is_an_error(change, options, words):
         program.preview(change(draw_trial()))
 
 
+def test_a_log_rank_test_that_is_written_by_hand_keeps_the_digits_of_its_wide_dividend():
+    def analysis(t):
+        time, event, arm = (t[name].values for name in ("weeks", "relapsed", "died"))
+        at_risk = (time[:, None] <= time) * 1
+        count, ties = at_risk.sum(axis=1), (at_risk * at_risk.T) @ event
+        share = at_risk @ arm / np.maximum(count, 1)
+        return (event * share * (1 - share) * (count - ties) / np.maximum(count - 1, 1)).sum()
+
+    table = draw_trial()[["weeks", "relapsed", "died"]]
+    assert run_split(analysis, table) == pytest.approx(analysis(table), rel=1e-6)
+
+
 def test_an_outcome_with_another_range_is_refused():
     with pytest.raises(NotOnShares, match="must have only 0 and 1"):
         qs.program(lambda t: qs.glm(t, "visits", ["age"], family="binomial"), style="pandas").preview(draw_trial())

@@ -97,7 +97,7 @@ def relu(x: Any) -> Any:
 
 
 def sigmoid(x: Any) -> Any:
-    """Return `1 / (1 + exp(-x))` for each element. Your machine computes it, after the operators have finished.
+    """Return `1 / (1 + exp(-x))` for each element. The operators compute it only if a later summary needs it.
 
     Args:
         x: A secret or plain array.

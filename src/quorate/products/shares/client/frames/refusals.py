@@ -17,7 +17,7 @@ _ADVICE = {
     "query": "write the condition as a mask, such as t[t['age'] > 50]",
     "unique nunique mode": "return value_counts(), and take it from there",
     "pivot_table pivot": "use groupby([a, b]), a statistic, and unstack()",
-    "head tail iloc iat at sample nlargest nsmallest idxmax idxmin first last nth iterrows": (
+    "head tail item iloc iat at sample nlargest nsmallest idxmax idxmin first last nth iterrows": (
         "single rows are not available; return a summary, or for a table of one row use t[name].values"
     ),
     "sort_values sort_index": "omit the sort, because it changes no summary; rank() gives each row's position",

@@ -21,6 +21,7 @@ _INSTEAD = {
     "concatenate": "pad insert block",
     "less": "searchsorted isclose allclose between",
     "multiply": "left_shift",
+    "sigmoid": "expit",
     "divide": "right_shift reciprocal",
 }
 _NEAREST = {name: instead for instead, names in _INSTEAD.items() for name in names.split()}

@@ -20,13 +20,15 @@ from quorate.products.shares.client.tracing.routines.fixed import ROUNDED_BITS_M
 POINT = 30
 ARGUMENT_BITS_MAX = 34
 """The most bits, without the sign, of a divisor or of the argument of `sqrt` and `log`."""
-DIVIDEND_BITS_MAX = 42
+DIVIDEND_BITS_MAX = 66
 EXP_ARGUMENT_MAX = 16
 EXP_SPAN = 32
 """`exp` treats an argument that is further below the top of its range as if it were this far below."""
 SIGMOID_ARGUMENT_MAX = 18
 _SQUARINGS = 5
 _FACTOR_BITS = 34
+_LEADING_BITS = 42
+"""Only this many bits of a dividend can be multiplied by the reciprocal at once."""
 
 _EXACT = decimal.Context(prec=40)
 """Unlike those of floats, the functions of decimals are correctly rounded, and so the same on every machine."""
@@ -102,8 +104,12 @@ def _normalize(x: Fixed) -> _Normalized:
 def divide(x: Fixed, y: Fixed) -> Fixed:
     parts = _normalize(y)
     x = x.shorten(DIVIDEND_BITS_MAX)
-    inverse = _evaluate(_interpolate("reciprocal"), parts.offset).shorten(ROUNDED_BITS_MAX - x.gate.bits)
-    scaled = (x * inverse).shorten(ROUNDED_BITS_MAX - 1 - parts.inverse_power.gate.bits)
+    leading = x.shorten(_LEADING_BITS)
+    inverse = _evaluate(_interpolate("reciprocal"), parts.offset).shorten(ROUNDED_BITS_MAX - leading.gate.bits)
+    scaled = (leading * inverse).shorten(ROUNDED_BITS_MAX - 1 - parts.inverse_power.gate.bits)
+    if leading is not x and scaled.point > leading.point:
+        rounding_error = 4 * Fraction(2) ** -leading.point
+        scaled += multiply_rounded((x - leading).clamp(-rounding_error, rounding_error), inverse, scaled.point)
     quotient = scaled * parts.inverse_power
     return quotient.with_point(quotient.point - y.point)
 

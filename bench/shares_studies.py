@@ -1,0 +1,142 @@
+"""Studies on secret shares: CPU time beside SPU, the growth of a join, and a fit between distant operators.
+
+SPU assumes honest parties, and its simulator has no network. Its sigmoid errs by about 1e-3, and Quorate's by 1e-7.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Callable, Iterator
+from typing import Any
+
+import numpy as np
+import pandas as pd
+from _measure import BUILD, ROOT, Figure, machine_cpu_s, report, run, seconds_of, sized, workplace
+from _network import network
+from _peers import run_peer
+from uv import find_uv_bin
+
+import quorate.shares as qs
+
+sys.path.insert(0, str(ROOT))
+from tests.support.machines.hosts import bridged, lacking
+from tests.support.machines.spread import await_providers, invitation, join
+
+SPU_VERSION = "0.9.5"
+COMPARISONS = sized(100_000, 100)
+REGRESSION_ROWS = sized(10_000, 100)
+STEPS = 8
+JOIN_ROWS = sized(100_000, 200)
+FIT_ROWS = sized(500, 100)
+DELAY_MS = sized(20, 2)
+METHOD = (
+    "The CPU time of the whole machine for one job on a local network of three providers, after a small first job. SPU "
+    f"runs ABY3 in one process, without checks. The regression takes {STEPS} gradient steps. The join has keys of "
+    "20 bits, and ends in a mean. The fit is `qs.glm` with four covariates."
+)
+
+
+def install_spu() -> str:
+    folder = BUILD / "bench-spu"
+    if not folder.exists():
+        run(find_uv_bin(), "venv", "--python", "3.11", folder)
+    run(find_uv_bin(), "pip", "install", "--python", folder / "bin/python", f"spu=={SPU_VERSION}")
+    return str(folder / "bin/python")
+
+
+def require_close(found: Any, expected: Any, tolerance: float) -> None:
+    if not np.allclose(np.asarray(found, float), expected, rtol=0, atol=tolerance):
+        raise SystemExit(f"the answer {found} is not {expected}")
+
+
+def measure_cpu_s(job: Callable[[], Any], expected: Any) -> float:
+    return machine_cpu_s(lambda: require_close(job(), expected, 1e-4))
+
+
+def measure_spu(python: str, work: str, arrays: tuple[np.ndarray, ...], expected: Any) -> float:
+    np.savez("arrays.npz", *arrays)
+    seconds = run_peer(python, "spu_simulator", work, "arrays.npz", "result.npy")
+    require_close(np.load("result.npy"), expected, 0.05)
+    return seconds
+
+
+def descend(x: Any, y: Any) -> Any:
+    weights = 4 * (x.T @ (y - 0.5) / len(x))
+    for _ in range(STEPS - 1):
+        weights = weights + 4 * (x.T @ (y - 1 / (1 + np.exp(-(x @ weights)))) / len(x))
+    return weights
+
+
+def draw_outcomes(rows: int, columns: int) -> tuple[np.ndarray, np.ndarray]:
+    random = np.random.default_rng(1)
+    x = random.uniform(-1, 1, (rows, columns)).round(3)
+    return x, (random.random(rows) < 1 / (1 + np.exp(-x @ np.linspace(-1, 1, columns)))) * 1
+
+
+def compare_with_spu(python: str) -> Iterator[Figure]:
+    peer = f"SPU {SPU_VERSION}"
+    pair = tuple(np.random.default_rng(1).integers(-(1 << 30), 1 << 30, (2, COMPARISONS), np.int32))
+    secrets = [qs.secret(x, range=(-(1 << 30), 1 << 30)) for x in pair]
+    ours = measure_cpu_s(lambda: qs.program(lambda x, y: x < y).run(*secrets), np.less(*pair))
+    theirs = measure_spu(python, "comparisons", pair, np.less(*pair))
+    yield Figure(f"{COMPARISONS:,} comparisons of 32 bits", "s", ours, peer, theirs, at_most=3)
+
+    x, y = draw_outcomes(REGRESSION_ROWS, 10)
+    secrets = [qs.secret(x, range=(-1, 1), places=3), qs.secret(y, range=(0, 1))]
+    ours = measure_cpu_s(lambda: qs.program(descend).run(*secrets), descend(x, y))
+    theirs = measure_spu(python, "regression", (x, y), descend(x, y))
+    yield Figure(f"Logistic regression, {REGRESSION_ROWS:,} rows by 10", "s", ours, peer, theirs, at_most=3)
+
+
+def measure_join(rows: int) -> float:
+    def average_matches(left: Any, right: Any) -> Any:
+        return left.merge(right, on="id")["cost"].mean()
+
+    random = np.random.default_rng(1)
+    keys = random.permutation(1 << 20)[: rows * 3 // 2]
+    left = pd.DataFrame({"id": keys[:rows]})
+    right = pd.DataFrame({"id": keys[-rows:], "cost": random.integers(0, 1000, rows)})
+    tables = [qs.table(one, ranges={"id": (0, (1 << 20) - 1)}) for one in (left, right)]
+    return measure_cpu_s(lambda: qs.program(average_matches, style="pandas").run(*tables), average_matches(left, right))
+
+
+def time_fit() -> float:
+    x, y = draw_outcomes(FIT_ROWS, 4)
+    table = qs.table(pd.DataFrame(x, columns=list("abcd")).assign(y=y))
+    program = qs.program(lambda t: qs.glm(t, "y", list("abcd"), family="binomial")["coef"], style="pandas")
+    expected = program.preview(table)
+    return seconds_of(lambda: require_close(program.run(table), expected, 1e-3))
+
+
+def time_distant_fit() -> float:
+    with bridged() as lan:
+        buyer = lan.host("buyer")
+        buyer.quorate("network", "create", "--listen", f"{buyer.address}:7700")
+        names = ("first", "second", "third")
+        for name in names:
+            join(lan.host(name, delay_ms=DELAY_MS // 2), invitation(buyer))
+        await_providers(buyer, *names)
+        os.environ["QUORATE_HOME"] = str(buyer.home)
+        return time_fit()
+
+
+def main() -> None:
+    if lacking():
+        raise SystemExit(lacking())
+    python = install_spu()
+    with workplace():
+        with network(3) as net:
+            os.environ["QUORATE_HOME"] = str(net.home)
+            measure_join(20)
+            figures = [*compare_with_spu(python)]
+            large_s, small_s = map(measure_join, (JOIN_ROWS, JOIN_ROWS // 10))
+            figures.append(Figure(f"A join of twice {JOIN_ROWS:,} rows", "s", large_s, "a tenth", small_s, at_most=12))
+            near_s = time_fit()
+        name = f"A logistic fit of {FIT_ROWS} rows with {DELAY_MS} ms between operators, in wall time"
+        figures.append(Figure(name, "s", time_distant_fit(), "loopback", near_s))
+    report(METHOD, figures)
+
+
+if __name__ == "__main__":
+    main()
