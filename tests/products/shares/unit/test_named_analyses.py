@@ -241,6 +241,7 @@ def test_an_outcome_with_another_range_is_refused():
     ("function", "low", "high", "relative", "absolute"),
     [
         (lambda x: 1 / x, 0.001, 10**7, 2e-8, 0),
+        (lambda x: x**-0.3, 0.001, 10**7, 2e-6, 2e-6),
         (np.sqrt, 0, 10**7, 2e-8, 0),
         (np.log, 0.001, 10**7, 0, 2e-8),
         (np.exp, -16, 16, 2e-6, 2e-6),

@@ -56,12 +56,19 @@ def _compute(step: ClientStep) -> Secret:
     if step.name in row_functions.UNARY:
         x = promote(first)
         return _approximate(x.tracing, row_functions.UNARY[step.name](x.value, _choose_check(x)), x.raw)
-    if step.name == "power" and np.isscalar(power := others[0]) and (power == 0.5 or power in range(-8, 0)):
-        return promote(np.sqrt(first) if power == 0.5 else 1 / first ** -int(power))  # type: ignore[no-any-return]
+    if step.name == "power" and np.isscalar(others[0]) and not (others[0] >= 0 and others[0] % 1 == 0):
+        return promote(_rewrite_power(first, others[0]))  # type: ignore[no-any-return]
     found: Secret = apply(step.name, *mapped(step.arguments, promote), **step.keywords)
     if isinstance(found.value, ClientStep):
         raise refusals.only_on_client(step.name)
     return found
+
+
+def _rewrite_power(x: Secret, exponent: Any) -> Any:
+    """Return a power with a negative or fractional exponent in terms of the functions that the operators have."""
+    if exponent == 0.5:
+        return np.sqrt(x)
+    return 1 / x ** -int(exponent) if exponent in range(-8, 0) else np.exp(np.log(x) * exponent)
 
 
 def _match_sigmoid(divisor: Secret) -> Any:

@@ -65,7 +65,10 @@ def needs_value(what: str, instead: str = "return the value to see it") -> Secre
 
 
 def from_pandas() -> NotOnShares:
-    fix = "use qs.concat for pd.concat, qs.cut for pd.cut, and groupby([a, b]).size().unstack() for pd.crosstab"
+    fix = (
+        "use qs.concat for pd.concat, qs.cut for pd.cut, comparisons with quantile() for pd.qcut, and "
+        "groupby([a, b]).size().unstack() for pd.crosstab"
+    )
     return NotOnShares("the functions of pandas do not accept a secret table or column", fix=fix)
 
 
