@@ -35,11 +35,12 @@ print("total", total, sys.argv[1:], os.environ.get("UNIT"), sys.stdin.read())
 with gzip.open("draw.gz", "wt") as file:
     file.write(f"{random.random()} {time.time()} {os.getcwd()}")
 """
-CLOCK_WARNING = (
+STUDY_WARNINGS = (
     "warning  the script read the clock, which is simulated: durations are not real, "
     "and names or seeds from it may repeat\n"
+    "warning  the script drew random numbers without a seed, so a run without Quorate draws others\n"
+    "warning  the job lists directories by name, and the author's disk in an order of its own\n"
 )
-ORDER_WARNING = "warning  the job lists directories by name, and the author's disk in an order of its own\n"
 LARGE_STUDY = """\
 text = open("tables/a.csv", "rb").read()
 open("large.csv", "wb").write(b"0,0\\n" * 17 * 2**20 + text)
@@ -99,7 +100,7 @@ def test_a_reader_elsewhere_gets_the_same_bytes_and_signs(runtime, author, reade
     monkeypatch.chdir(tmp_path)
     shutil.rmtree("work")
     monkeypatch.setenv("TZ", "Asia/Tokyo")
-    warning = CLOCK_WARNING + ORDER_WARNING if runtime == "native" else ""
+    warning = STUDY_WARNINGS if runtime == "native" else ""
     for signed in ("; your signature is added", ""):
         assert reader("rerun", "study.zip", "--sign").out == f"same     output and 1 file{signed}\n{warning}"
     assert {path.name for path in tmp_path.iterdir()} == {"author", "reader", "study.zip"}
@@ -125,9 +126,9 @@ def test_a_checkout_passes_until_it_gives_another_result(author, reader):
         return reader("rerun", "study.zip", "--from", ".", *options)
 
     succeed(author(*RUN, "--bundle", "study.zip"))
-    assert rerun().out == f"same     output and 1 file\n{CLOCK_WARNING}{ORDER_WARNING}"
+    assert rerun().out == f"same     output and 1 file\n{STUDY_WARNINGS}"
     write({"study.py": "# A comment changes no random number.\n" + STUDY})
-    assert rerun().out == f"changed  study.py\nsame     output and 1 file\n{CLOCK_WARNING}{ORDER_WARNING}"
+    assert rerun().out == f"changed  study.py\nsame     output and 1 file\n{STUDY_WARNINGS}"
     refuse(rerun("--sign"), 28, "may differ from the bundle")
     write({"glob.py": "def glob(pattern): return []"})
     assert rerun().code == DIFFERS

@@ -15,6 +15,9 @@ from quorate.model.runs.step_array import ARRAY_FILE
 
 NO_SECRET = "the script asked for secret random numbers, but they are no secret: whoever has its seed can compute them"
 _CLOCK = "the clock, which is simulated: durations are not real, and names or seeds from it may repeat"
+_DRAWS = "the script drew random numbers without a seed, so a run without Quorate draws others"
+UNSEEDED_DRAWS = ReaderNote(_DRAWS, _DRAWS)
+"""This is only for readers. The author gets an ordinary note, which names the option for another seed."""
 
 Recorded = Mapping[str, Collection[str]]
 """The entries of a run's record, by kind."""

@@ -17,7 +17,7 @@ from fnmatch import fnmatchcase
 from itertools import islice
 from pathlib import Path
 
-from quorate.client.records.clock_and_seed_check import list_notes, require_sound_run
+from quorate.client.records.clock_and_seed_check import UNSEEDED_DRAWS, list_notes, require_sound_run
 from quorate.client.records.draft_origin import OnUnsent, Origin, Unsent, accept_any_run
 from quorate.client.records.network_attempts import describe_attempts, list_attempts, stored_result_error
 from quorate.client.results.array_elements import Element
@@ -225,7 +225,8 @@ class RunRecord:
 
     def list_reader_notes(self) -> list[ReaderNote]:
         """Return those of the notes that also concern the readers of a bundle."""
-        return [note for note in self._list_notes(in_python=False) if isinstance(note, ReaderNote)]
+        notes = [note for note in self._list_notes(in_python=False) if isinstance(note, ReaderNote)]
+        return [*notes, UNSEEDED_DRAWS] if "random" in self._texts else notes
 
     def _list_notes(self, in_python: bool) -> list[str]:
         lines = list_notes(self._texts, self._origin, self._parts, in_python=in_python)
