@@ -1,10 +1,13 @@
 """Authors and readers learn what a run looked for in vain, if the author's machine has it."""
 
+import os
+
 import pytest
 from tests.support.programs.projects import open_author, read_bundle
 from tests.support.programs.scripts import write
 
 from quorate.files.user_cache import cache_folder
+from quorate.publishing import project_view
 from quorate.publishing.projects import missed_lookups
 
 pytestmark = pytest.mark.slow
@@ -117,3 +120,20 @@ def test_a_name_from_withheld_data_is_not_published_as_a_tested_path(author):
     write({"a.py": source, "people.txt": "Zelda", "../scans/Zelda": "image"})
     options = "--send-needed --withhold people.txt --disclose stdout"
     author.refuse(f"{options} a.py", "so the bundle would publish those names")
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"lib/scales/__init__.py": "SCALE = 10"},
+        {"lib/scales.py": "SCALE = 10", "scales.py": "SCALE = 2"},
+        {"lib/scales/__init__.py": "SCALE = 10", "scales.py": "SCALE = 2"},
+    ],
+    ids=["empty namespace package", "another module", "another module for a package"],
+)
+def test_a_module_beyond_the_visible_files_is_added_even_if_its_import_succeeds(author, monkeypatch, files):
+    script = "import sys\nsys.path.insert(0, open('where').read())\nimport scales\nprint(getattr(scales, 'SCALE', 1))\n"
+    write({"a.py": script, "where": "lib", **files})
+    monkeypatch.setattr(project_view, "ENTRIES_MAX", len(os.listdir()) + (len(files) == 1))
+
+    assert author.publish("a.py").out == "10\n"

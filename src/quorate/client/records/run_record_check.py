@@ -393,6 +393,8 @@ class RunRecord:
         patterns += [(glob.escape(path), "folders") for path in self._of("folders")]
         for stem in map(glob.escape, self._of("modules")):
             patterns += [(f"{stem}.py", "globbed"), (f"{stem}/**/*.py", "globbed")]
+        for stem in map(glob.escape, self._of("passed_modules")):
+            patterns += [(f"{stem}.py", "passed_modules"), (f"{stem}/__init__.py", "passed_modules")]
         return patterns
 
     def _found_here(self, origin: Origin, patterns: list[tuple[str, str]]) -> Iterator[Unsent]:
@@ -404,6 +406,8 @@ class RunRecord:
             for inner in glob.iglob(pattern, root_dir=root, recursive=True, include_hidden=is_hidden_too):
                 path = origin.job.path_of(os.path.join(in_job, inner))
                 is_missed = path not in has and bool(name_of(path).strip("./")) and not _is_cached_code(inner)
+                if kind == "passed_modules" and os.path.dirname(path) in has and _is_empty_init(Path(root, inner)):
+                    continue  # The job has imported that directory as a namespace package, which is as good.
                 if is_missed and self._is_needed(kind, Path(root), os.path.normpath(inner)):
                     source = os.path.normpath(os.path.join(root, inner))
                     yield Unsent(path, _shown(source, self._folder), kind == "folders" and os.path.isdir(source))
@@ -450,6 +454,10 @@ def _is_database(path: str, content: FileContent) -> bool:
     if isinstance(content, LargeContent):
         return Path(path).suffix.lower() in (".db", ".db3", ".sqlite", ".sqlite3")
     return content.startswith(_DATABASE)
+
+
+def _is_empty_init(file: Path) -> bool:
+    return file.name == "__init__.py" and file.is_file() and not file.stat().st_size
 
 
 def _is_cached_code(path: str) -> bool:

@@ -114,7 +114,7 @@ def _patterns_in(folder: str, patterns: "list[str]") -> "list[str]":
 def _tidy() -> None:
     temporary = working_folder.temporary
     temporary.update(map(_whole, record.pop("temporary", ())))
-    for name in ("missing", "listed", "scanned", "globbed", "modules", "folders", "files"):
+    for name in ("missing", "listed", "scanned", "globbed", "modules", "passed_modules", "folders", "files"):
         record[name] = sorted(filter(_may_be_input, record.get(name, ())))
     record["listed"] += {lookups.beside(place) for place in record["missing"][lookups.PATHS_MAX :]}
     record["folders"] = [place for place in record["folders"] if not os.path.isdir(_whole(place))]

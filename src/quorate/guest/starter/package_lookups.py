@@ -4,10 +4,11 @@ The client knows which of the user's packages would have answered. It adds those
 user's own ones that nothing has asked for, so that they stay private.
 """
 
+import os
 import sys
 
 from . import PACKAGES, adapt, added_adapters, note
-from .lookups import STANDARD_MODULES
+from .lookups import STANDARD_MODULES, is_of_system, is_own_import, placed
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -18,6 +19,7 @@ OWN_MODULES = f"{PACKAGES}/own-modules"
 KIND = "sought_packages"
 LISTING = "listing"
 """The run has looked through all packages, so it is unknown which ones it would have used."""
+_PATH_FINDER: "Any" = sys.modules["_frozen_importlib_external"].PathFinder
 _own_modules: "set[str]" = set()
 _selecting: "list[None]" = []
 
@@ -29,6 +31,7 @@ def begin() -> None:
         sys.meta_path.insert(0, OwnModuleFinder)
     except OSError:
         pass
+    sys.meta_path.insert(sys.meta_path.index(_PATH_FINDER), PassedModuleFinder)
     sys.meta_path.append(MissedModuleFinder)
     adapters = {"importlib.metadata": _adapt_metadata, "importlib_metadata": _adapt_metadata}
     adapters.update(pkg_resources=_adapt_resources, pkgutil=_adapt_pkgutil)
@@ -44,6 +47,27 @@ class OwnModuleFinder:
     def find_spec(name: str, path: "Any" = None, target: "Any" = None) -> None:
         if name in _own_modules:
             note(KIND, f"module {name}")
+
+
+class PassedModuleFinder:
+    """Records the places in the user's directories that an import passes over, and finds nothing.
+
+    If the user has a module there, the import may succeed all the same: with another module of that name, or with an
+    empty namespace package. The client has already sent the modules of the working directory, but not its packages.
+    """
+
+    @staticmethod
+    def find_spec(name: str, path: "Any" = None, target: "Any" = None) -> None:
+        if name.partition(".")[0] in STANDARD_MODULES or not is_own_import():
+            return
+        last = name.rpartition(".")[2]
+        for folder in [one for one in (sys.path if path is None else path) if isinstance(one, str)]:
+            spec = _PATH_FINDER.find_spec(name, [folder])
+            if spec and spec.loader:
+                return
+            place = placed(os.path.join(folder, last))
+            if place and not is_of_system(place) and (spec or place.lstrip("/") != last):
+                note("passed_modules", place)
 
 
 class MissedModuleFinder:

@@ -128,6 +128,8 @@ class StepInputs:
         listings = [pattern for kind in _LISTINGS for pattern in list_recorded(done, kind)]
         sought = [glob.escape(place) for kind in ("missing", "folders") for place in list_recorded(done, kind)]
         sought += [glob.escape(place) + end for place in list_recorded(done, "modules") for end in ("", ".*")]
+        passed = list_recorded(done, "passed_modules")
+        sought += [glob.escape(place) + end for place in passed for end in (".py", "/__init__.py")]
         sought += ["figure-*"] if any(path.startswith("figure-") for path in list_outputs(done)) else []
         is_cut = max(len(listings), len(sought), len(reached)) >= RECORDED_PATHS_MAX
         return StepResult(
