@@ -7,13 +7,14 @@ from __future__ import annotations
 
 import os
 import sys
+import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
 import numpy as np
 import pandas as pd
-from _measure import BUILD, ROOT, Figure, machine_cpu_s, report, run, seconds_of, sized, workplace
-from _network import network
+from _measure import BUILD, ROOT, Figure, report, run, seconds_of, sized, workplace
+from _network import Network, network
 from _peers import run_peer
 from uv import find_uv_bin
 
@@ -31,7 +32,7 @@ JOIN_ROWS = sized(100_000, 200)
 FIT_ROWS = sized(500, 100)
 DELAY_MS = sized(20, 2)
 METHOD = (
-    "The CPU time of the whole machine for one job on a local network of three providers, after a small first job. SPU "
+    "The CPU time of the client and of a local network of three providers for one job, after a small first job. SPU "
     f"runs ABY3 in one process, without checks. The regression takes {STEPS} gradient steps. The join has keys of "
     "20 bits, and ends in a mean. The fit is `qs.glm` with four covariates."
 )
@@ -50,8 +51,10 @@ def require_close(found: Any, expected: Any, tolerance: float) -> None:
         raise SystemExit(f"the answer {found} is not {expected}")
 
 
-def measure_cpu_s(job: Callable[[], Any], expected: Any) -> float:
-    return machine_cpu_s(lambda: require_close(job(), expected, 1e-4))
+def measure_cpu_s(net: Network, job: Callable[[], Any], expected: Any) -> float:
+    before_s = net.cpu_s() + time.process_time()
+    require_close(job(), expected, 1e-4)
+    return net.cpu_s() + time.process_time() - before_s
 
 
 def measure_spu(python: str, work: str, arrays: tuple[np.ndarray, ...], expected: Any) -> float:
@@ -74,22 +77,22 @@ def draw_outcomes(rows: int, columns: int) -> tuple[np.ndarray, np.ndarray]:
     return x, (random.random(rows) < 1 / (1 + np.exp(-x @ np.linspace(-1, 1, columns)))) * 1
 
 
-def compare_with_spu(python: str) -> Iterator[Figure]:
+def compare_with_spu(net: Network, python: str) -> Iterator[Figure]:
     peer = f"SPU {SPU_VERSION}"
     pair = tuple(np.random.default_rng(1).integers(-(1 << 30), 1 << 30, (2, COMPARISONS), np.int32))
     secrets = [qs.secret(x, range=(-(1 << 30), 1 << 30)) for x in pair]
-    ours = measure_cpu_s(lambda: qs.program(lambda x, y: x < y).run(*secrets), np.less(*pair))
+    ours = measure_cpu_s(net, lambda: qs.program(lambda x, y: x < y).run(*secrets), np.less(*pair))
     theirs = measure_spu(python, "comparisons", pair, np.less(*pair))
     yield Figure(f"{COMPARISONS:,} comparisons of 32 bits", "s", ours, peer, theirs, at_most=3)
 
     x, y = draw_outcomes(REGRESSION_ROWS, 10)
     secrets = [qs.secret(x, range=(-1, 1), places=3), qs.secret(y, range=(0, 1))]
-    ours = measure_cpu_s(lambda: qs.program(descend).run(*secrets), descend(x, y))
+    ours = measure_cpu_s(net, lambda: qs.program(descend).run(*secrets), descend(x, y))
     theirs = measure_spu(python, "regression", (x, y), descend(x, y))
     yield Figure(f"Logistic regression, {REGRESSION_ROWS:,} rows by 10", "s", ours, peer, theirs, at_most=3)
 
 
-def measure_join(rows: int) -> float:
+def measure_join(net: Network, rows: int) -> float:
     def average_matches(left: Any, right: Any) -> Any:
         return left.merge(right, on="id")["cost"].mean()
 
@@ -98,7 +101,9 @@ def measure_join(rows: int) -> float:
     left = pd.DataFrame({"id": keys[:rows]})
     right = pd.DataFrame({"id": keys[-rows:], "cost": random.integers(0, 1000, rows)})
     tables = [qs.table(one, ranges={"id": (0, (1 << 20) - 1)}) for one in (left, right)]
-    return measure_cpu_s(lambda: qs.program(average_matches, style="pandas").run(*tables), average_matches(left, right))
+    return measure_cpu_s(
+        net, lambda: qs.program(average_matches, style="pandas").run(*tables), average_matches(left, right)
+    )
 
 
 def time_fit() -> float:
@@ -128,9 +133,9 @@ def main() -> None:
     with workplace():
         with network(3) as net:
             os.environ["QUORATE_HOME"] = str(net.home)
-            measure_join(20)
-            figures = [*compare_with_spu(python)]
-            large_s, small_s = map(measure_join, (JOIN_ROWS, JOIN_ROWS // 10))
+            measure_join(net, 20)
+            figures = [*compare_with_spu(net, python)]
+            large_s, small_s = (measure_join(net, rows) for rows in (JOIN_ROWS, JOIN_ROWS // 10))
             figures.append(Figure(f"A join of twice {JOIN_ROWS:,} rows", "s", large_s, "a tenth", small_s, at_most=12))
             near_s = time_fit()
         name = f"A logistic fit of {FIT_ROWS} rows with {DELAY_MS} ms between operators, in wall time"

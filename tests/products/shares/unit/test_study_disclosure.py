@@ -153,6 +153,19 @@ def test_the_explanation_names_the_filter_the_groups_and_the_model():
     assert "a logistic regression of matched(b.died) on a.age, a.doses" in text
 
 
+def test_the_explanation_names_the_owners_of_a_stacked_column_with_missing_cells():
+    own = qs.expect(20, {"age": (0, 110)}, missing=["age"])
+    found = explain(propose_study(lambda a, b, c: qs.concat([qs.concat([a, b]), c])["age"].count(), [own] * 3))
+    assert list(found.results) == ["the number of rows where has({a, b, c}.age)"]
+
+
+def test_a_regression_that_would_always_be_suppressed_is_refused_before_a_job():
+    with pytest.raises(RevealingPlan, match="4 coefficients needs 12 rows"):
+        propose_study(
+            lambda a, b: qs.glm(qs.concat([a, b]), "pay", ["id", "odd", "ward"]), [expect_like(PEOPLE[:5])] * 2
+        )
+
+
 def test_a_study_of_sums_has_no_outline_unless_a_minimum_is_asked_for():
     expected = [expect_like(PEOPLE)] * 2
 

@@ -57,7 +57,7 @@ def expand(outline: StudyOutline, columns: Sequence[OwnedColumn]) -> Expansion:
     """Raises RevealingPlan if the outline would reveal rows or cannot be explained, and BadPlan if it is invalid."""
     for owned in columns:
         message = f"{owned.owner} has fewer than {outline.min_rows} rows, so sums over them would reveal too much"
-        require(not 1 < owned.given.shape[0] < outline.min_rows, message, "use more rows")
+        require(not 1 < owned.given.shape[0] < outline.min_rows, message, "use a table with a row for each person")
     expander = _Expander(outline.min_rows)
     try:
         expander.add_inputs(columns, outline)

@@ -36,7 +36,8 @@ _MODEL_OPTIONS = {"logistic": {"weights": "1"}, "poisson": {"weights": "1", "off
 class Formula(NamedTuple):
     """The integers of a value are `factor` times what `text` says. A public value has its `numbers` instead.
 
-    `opposite` is the text of the negation of a condition. `column` names an unchanged column, without its owner.
+    `opposite` is the text of the negation of a condition. If the value is an unchanged `column` of its `owners`, that
+    is its name, and `is_presence` says that the value tells only which of its cells are there.
     """
 
     text: str = ""
@@ -46,6 +47,8 @@ class Formula(NamedTuple):
     opposite: str = ""
     categories: tuple[str, ...] = ()
     column: str = ""
+    owners: tuple[str, ...] = ()
+    is_presence: bool = False
     was_rounded: bool = False
 
     def show(self, factor: Fraction | None = None, *, is_nested: bool = True) -> str:
@@ -73,10 +76,17 @@ class Described(NamedTuple):
 
 def describe_input(owned: OwnedColumn) -> Formula:
     column = owned.column
-    name = column.name.strip()
-    if column.role == "presence":
-        return Formula(f"has({owned.owner}.{name})", column=f"has({name})")
-    return Formula(f"{owned.owner}.{name}", Fraction(10**column.places), categories=column.categories, column=name)
+    name, is_presence = column.name.strip(), column.role == "presence"
+    text = _name_column([owned.owner], name, is_presence)
+    formula = Formula(text, column=name, owners=(owned.owner,), is_presence=is_presence)
+    if is_presence:
+        return formula
+    return formula._replace(factor=Fraction(10**column.places), categories=column.categories)
+
+
+def _name_column(owners: Sequence[str], name: str, is_presence: bool) -> str:
+    text = f"{{{', '.join(owners)}}}.{name}" if owners[1:] else f"{owners[0]}.{name}"
+    return f"has({text})" if is_presence else text
 
 
 def describe_constant(constant: PlanConstant, gate: Gate) -> Formula:
@@ -147,9 +157,10 @@ def _describe_move(step: OutlineStep, given: Sequence[Described]) -> Formula:
         return Formula(f"round({first.show(first.factor / factor, is_nested=False)})", was_rounded=True)
     if step.operation == "concatenate":
         texts, factor = _show_each(given, is_nested=False)
-        is_one_column = len({(one.formula.column, one.formula.factor) for one in given}) == 1 and first.column
+        is_one_column = len({(x.column, x.is_presence, x.factor) for _, _, x in given}) == 1 and first.column
         if is_one_column and step.attributes[0] in given[0].layout.row_axes:
-            return first._replace(text=f"{{{', '.join(text.partition('.')[0] for text in texts)}}}.{first.column}")
+            owners = [owner for one in given for owner in one.formula.owners]
+            return first._replace(text=_name_column(owners, first.column, first.is_presence), owners=tuple(owners))
         return Formula(f"[{'; '.join(texts)}]", factor)
     if step.operation == "transpose" and len(given[0].layout.row_axes) > 1:
         return Formula(f"({first.show()} with the two rows exchanged)", first.factor)

@@ -236,7 +236,10 @@ class Suppression:
             coefficients += 1  # the intercept
             if (weights := given[2].x).gate.low < 1:
                 masks *= weights.constant(0).less(weights)
-        doubts = [*self._doubt(masks.sum(), ROWS_PER_COEFFICIENT * coefficients)]
+        least = ROWS_PER_COEFFICIENT * coefficients
+        message = f"a regression with {coefficients} coefficients needs {least} rows, so it would always be suppressed"
+        require(masks.shape[0] >= least, message, "use fewer covariates, or more rows")
+        doubts = [*self._doubt(masks.sum(), least)]
         # Strata may be small, as with matched pairs. The events that remain informative are counted instead.
         for one in [*given[1:3], *covariates] if name == "cox" else given[1:]:
             conditions = one.guard.all_conditions if one.x.gate.low < one.x.gate.high else ()

@@ -22,6 +22,7 @@ RECORDED_STEPS_MAX = 4 * plans.STEPS_MAX
 """Steps that no output needs are left out in the end, so more are recorded than a plan may have."""
 _WORD_BITS = 62
 _WHOLE_ARRAYS = "operate on whole arrays instead of looping over their elements"
+_FEWER_STEPS = f"{_WHOLE_ARRAYS}, and give each logistic, Poisson or Cox regression a job of its own"
 
 
 class Recording:
@@ -147,7 +148,7 @@ class Recording:
             if at in needed:
                 needed.update(step.operands)
         inputs, constants, steps = (sorted(needed & set(of)) for of in (self._inputs, self._constants, self.steps))
-        _require_few(max(len(steps), len(constants)), plans.STEPS_MAX, "steps")
+        _require_few(max(len(steps), len(constants)), plans.STEPS_MAX, "steps", _FEWER_STEPS)
         _require_few(len(inputs), plans.INPUTS_MAX, "secret inputs")
         _require_few(len(outputs), plans.OUTPUTS_MAX, "results")
         numbers = {at: number for number, at in enumerate(inputs + constants + steps)}
@@ -161,9 +162,9 @@ class Recording:
         return plan, tuple(self._inputs[at][1] for at in inputs)
 
 
-def _require_few(count: int, limit: int, what: str) -> None:
+def _require_few(count: int, limit: int, what: str, fix: str = _WHOLE_ARRAYS) -> None:
     if count > limit:
-        raise BadPlan(f"the computation has {count} {what}, which is too many", limit=str(limit), fix=_WHOLE_ARRAYS)
+        raise BadPlan(f"the computation has {count} {what}, which is too many", limit=str(limit), fix=fix)
 
 
 @dataclass(frozen=True, eq=False)
