@@ -36,7 +36,12 @@ func (e *exam) checkSession() {
 	must.Hold(covered, "the parts are not those that the ownership proof covers")
 	shown := crypto.BlobDigest(e.Program) == core.Program.Digest && int64(len(e.Program)) == core.Program.SizeBytes
 	must.Hold(shown, "these bytes are not the plan of the job")
-	e.session = new(plans.CostOf(e.checkedPlan()))
+	plan := e.checkedPlan()
+	e.session = new(plans.CostOf(plan))
+	isStudy := slices.ContainsFunc(plan.Steps, func(step values.PlanStep) bool {
+		return step.Operation == "check_range" || step.Operation == "rank" || step.Operation == "permute"
+	})
+	must.Hold(!isStudy || core.Program.Entry == "study", "the entry is not that of the plan")
 	fuel := max(fuelBucketMin, int64(1)<<bits.Len64(uint64(e.session.Fuel-1)))
 	must.Hold(core.Limits.Fuel == fuel, "the fuel is not that of the plan")
 }

@@ -28,6 +28,8 @@ export function checkSession(exam: Exam): void {
     same([blobDigest(plan), BigInt(plan.length)], [program.digest, program.size_bytes]),
     "these bytes are not the plan of the job",
   );
+  const isStudy = exam.circuit().gates.some(({ kind }) => ["check_range", "rank", "permute"].includes(kind));
+  need(!isStudy || program.entry === "study", "the entry is not that of the plan");
   need(core.limits.fuel === 1n << BigInt(bitLength(exam.planCost().fuel - 1n)), "the fuel is not that of the plan");
   const gathering = exam.gathering();
   if (gathering) checkGathering(exam, gathering);
