@@ -16,6 +16,7 @@ from quorate.execute.limits.allowance import Allowance
 from quorate.model.job_parts.dataset import DATA_BYTES_MAX
 from quorate.model.program import FIRST_ENGINE, TIER_LIMITS
 from quorate.model.runs.large_files import LocalFile
+from quorate.model.runs.output import UncheckedOutput
 from quorate.model.runs.trap import RunStatus
 from quorate.model.runs.workspace import NO_WORKSPACE, RunFiles, Workspace
 from quorate.model.units import LARGE_MEMORY_BYTES_MAX, LOG_BYTES_MAX, MIB, Digest
@@ -280,6 +281,16 @@ class Execution(msgspec.Struct, frozen=True, kw_only=True):
     """The patterns of the job's `vote_on` that name something which a result cannot contain, such as a link."""
     removed: tuple[str, ...] = ()
     """For a segment of a chain: the paths of the inputs that are missing at the end."""
+
+
+class DividedExecution(Execution, frozen=True, kw_only=True):
+    """A run of which only named files are voted on. Its `files` are those, and its `output` and `log` are empty.
+    `unmatched` has the patterns for which a run that would have succeeded has left no file, or one that a result
+    cannot contain."""
+
+    vote_on: tuple[str, ...]
+    unmatched: tuple[str, ...]
+    unchecked: UncheckedOutput
 
 
 class Tail(NamedTuple):

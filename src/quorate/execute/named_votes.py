@@ -12,7 +12,7 @@ from pathlib import Path
 
 import msgspec
 
-from quorate.execute.engine import Execution
+from quorate.execute.engine import DividedExecution, Execution
 from quorate.files.job_paths import name_of
 from quorate.guest.starter import RECORD
 from quorate.model.job_parts.dataset import DataFile
@@ -30,16 +30,6 @@ from quorate.model.runs.workspace import RunFile, files_bytes
 from quorate.model.serialization.codec import decode, encode
 
 _Content = bytes | LargeFile
-
-
-class DividedExecution(Execution, frozen=True, kw_only=True):
-    """A run of which only named files are voted on. Its `files` are those, and its `output` and `log` are empty.
-    `unmatched` has the patterns for which a run that would have succeeded has left no file, or one that a result
-    cannot contain."""
-
-    vote_on: tuple[str, ...]
-    unmatched: tuple[str, ...]
-    unchecked: UncheckedOutput
 
 
 def divide_execution(execution: Execution, vote_on: tuple[str, ...], folder: str) -> DividedExecution:

@@ -10,8 +10,8 @@ import re
 
 from msgspec.structs import replace
 
-from quorate.execute.engine import Execution
-from quorate.execute.named_votes import DividedExecution, store_as_large
+from quorate.execute.engine import DividedExecution, Execution
+from quorate.execute.named_votes import store_as_large
 from quorate.files.job_paths import OUTSIDE, name_of
 from quorate.guest.starter import SENT_DOWNLOADS
 from quorate.model.job import INPUT_BYTES_MAX

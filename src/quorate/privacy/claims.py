@@ -9,8 +9,7 @@ from msgspec.structs import replace
 from quorate.crypto.digests import blob_digest
 from quorate.crypto.segment_links import tag_input
 from quorate.errors import MalformedBytes, TooLarge
-from quorate.execute.engine import Execution
-from quorate.execute.named_votes import DividedExecution
+from quorate.execute.engine import DividedExecution, Execution
 from quorate.model.claim import BY_PROCESSOR_TIME, ClaimBody, SegmentLink, Vote
 from quorate.model.job_parts.dataset import DataSet
 from quorate.model.runs.output import ArrayLog, ArrayOutcome, ElementOutcome, Log, Output

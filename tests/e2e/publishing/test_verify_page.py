@@ -355,7 +355,9 @@ def test_the_page_shows_the_report_of_the_author(page):
     assert cards["Results"].locator(".tag").all_text_contents() == ["Equals an input", "Withheld"]
     assert "quorate rerun study.zip --opening FILE" in page.inner_text("body")
     choose(page, packed(bundle_specimens.reported(files_of("signed"))))
-    assert "report" not in page.inner_text("#contents")
+    report = page.locator("#contents .card", has_text="The author's report")
+    assert report.locator("h3").all_inner_texts() == ["Plain run"]
+    assert "records no comparison" in report.inner_text()
 
 
 def test_the_page_shows_builds_changed_versions_and_substitutes(page):

@@ -11,8 +11,8 @@ import pytest
 
 from quorate.errors import InvalidField
 from quorate.execute import named_votes
-from quorate.execute.engine import Execution
-from quorate.execute.named_votes import DividedExecution, divide_execution
+from quorate.execute.engine import DividedExecution, Execution
+from quorate.execute.named_votes import divide_execution
 from quorate.guest.starter import RECORD
 from quorate.model.job_parts.dataset import DataFile
 from quorate.model.runs import large_files

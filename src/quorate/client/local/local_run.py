@@ -42,10 +42,10 @@ from quorate.errors import (
 from quorate.execute.arrays import Arrays
 from quorate.execute.blocking import run_blocking
 from quorate.execute.containers.task import split_off_image
-from quorate.execute.engine import ENDLESS_MS, Engine, Execution, Glimpse, Module, RunEnd, Task
+from quorate.execute.engine import ENDLESS_MS, DividedExecution, Engine, Execution, Glimpse, Module, RunEnd, Task
 from quorate.execute.kind import Guest, guest_of
 from quorate.execute.kinds import kind_of
-from quorate.execute.named_votes import DividedExecution, divide_execution
+from quorate.execute.named_votes import divide_execution
 from quorate.execute.native import host_requirements
 from quorate.execute.native.engine import NativeScripts
 from quorate.execute.native.local_files import require_unchanged

@@ -10,8 +10,12 @@ from typing import NamedTuple
 import msgspec
 
 from quorate.execute.engine import Limits
-from quorate.execute.sandbox.disk_tree import RESERVE_BYTES
 from quorate.model.runs.workspace import RunFiles
+from quorate.model.units import MIB
+
+RESERVE_BYTES = 512 * MIB
+"""A run with `scratch_bytes` is stopped when less space is free. This is more than all runs of a provider can write
+between two polls."""
 
 LAYERS = ("unprivileged", "no_new_privs", "rlimits", "seccomp", "namespaces", "no_network", "read_only_root")
 """The required protections. The self-test verifies each from inside a jail, and a machine that lacks one runs no

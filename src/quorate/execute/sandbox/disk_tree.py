@@ -17,8 +17,6 @@ NAME = "tmp"
 """The tree's name in the result directory. No result file can have this name."""
 SPARE_BYTES = 128 * MIB
 """A run is stopped when less space is free, because a script might ignore a failed write on a full disk."""
-RESERVE_BYTES = 512 * MIB
-"""The same for a run with `scratch_bytes`. It is more than all runs of a provider can write between two polls."""
 RESERVE_INODES = 2**14
 AMPLE_BYTES = 1024 * MIB
 """With less free space at the start, the tree stays in memory. On disk, its temporary files could use up the space
