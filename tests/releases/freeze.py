@@ -33,9 +33,11 @@ from quorate.errors import MissingEngine
 
 PARTS = (
     *("local", "bundles", "surface", "forms", "project", "recovery", "execution", "requests", "handed_over"),
-    "environment",
+    *("environment", "studies"),
 )
 """The modules of `makers/`. The slowest begin first."""
+LEVELS = dict.fromkeys(PARTS, "dev") | {"studies": "guests"}
+"""The level of `scripts/setup` for each part. Studies need pandas, and the other parts must not depend on it."""
 PARTS_AT_ONCE = 3
 TEMPORARY = Path("/var/tmp")
 """Specimens name the checkout, so it must not be below TMPDIR, which can have the user's name."""
@@ -63,11 +65,11 @@ def resolve_commit(version: str, name: str) -> str:
     return commit
 
 
-def check_out(commit: str, tree: Path) -> None:
+def check_out(commit: str, tree: Path, level: str) -> None:
     """Install the commit with its own locked dependencies, and give it today's makers."""
     tree.mkdir(exist_ok=True)
     subprocess.run(["tar", "-x", "-C", tree], input=run_git("archive", commit), check=True)
-    if subprocess.run(["sh", "scripts/setup", "dev"], cwd=tree, check=False).returncode:
+    if subprocess.run(["sh", "scripts/setup", level], cwd=tree, check=False).returncode:
         raise FreezeFailed("the release could not be installed; fix: see the message above")
     require_runtimes(tree)
     shutil.copy(find_engine(), tree / ".venv/bin/cometbft")  # nodes look beside their Python
@@ -141,7 +143,7 @@ def make_part(part: str, work: Path) -> bool:
     shutil.rmtree(draft, ignore_errors=True)
     draft.mkdir()
     try:
-        run_maker(part, work / "checkout", draft)
+        run_maker(part, work / f"checkout-{LEVELS[part]}", draft)
         faults = list(find_faults(draft))
     except FreezeFailed as error:
         faults = [str(error)]
@@ -179,7 +181,8 @@ def freeze_release(version: str, commit_name: str) -> None:
     if work.lstat().st_uid != os.getuid():
         raise FreezeFailed(f"{work} belongs to another user; fix: remove it")
     print(f"working  in {work}", flush=True)
-    check_out(commit, work / "checkout")
+    for level in sorted({LEVELS[part] for part in PARTS if not (work / part).exists()}):
+        check_out(commit, work / f"checkout-{level}", level)
     with ThreadPoolExecutor(PARTS_AT_ONCE) as pool:
         made = {part: pool.submit(make_part, part, work) for part in PARTS}
     if missing := [part for part in PARTS if not made[part].result()]:

@@ -66,7 +66,7 @@ def test_it_resumes_with_the_parts_that_failed(tmp_path: Path, monkeypatch: pyte
     monkeypatch.setattr(freeze, "RELEASES", tmp_path)
     monkeypatch.setattr(freeze, "TEMPORARY", tmp_path)
     monkeypatch.setattr(freeze, "resolve_commit", lambda version, name: name)
-    monkeypatch.setattr(freeze, "check_out", lambda commit, tree: None)
+    monkeypatch.setattr(freeze, "check_out", lambda commit, tree, level: None)
     monkeypatch.setattr(freeze, "run_maker", run_maker)
     with pytest.raises(freeze.FreezeFailed, match="missing: local, bundles;"):
         freeze.freeze_release("9.0.0", "abc")

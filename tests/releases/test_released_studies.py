@@ -1,0 +1,28 @@
+"""The outline of each released study expands to the same plan, so owners with different releases accept a proposal."""
+
+import pytest
+from tests.releases.frozen_files import list_releases, read_json
+from tests.releases.study_outlines import SPECIMEN, digest_plan, expand_recorded, propose_all, record_study
+
+from quorate.products.shares.client.tracing.routines.catalogue import ROUTINES
+
+pytestmark = pytest.mark.slow
+
+
+def test_each_released_outline_expands_to_its_plan() -> None:
+    """To improve a routine, add one with another name."""
+    changed = [
+        f"{release}: {name}"
+        for release in list_releases(SPECIMEN)
+        for name, study in read_json(release, SPECIMEN).items()
+        if digest_plan(expand_recorded(study)) != study["plan"]
+    ]
+    assert changed == []
+
+
+def test_the_next_release_freezes_each_routine() -> None:
+    used = set()
+    for name, proposed in propose_all().items():
+        assert expand_recorded(record_study(proposed)) == proposed.plan, name
+        used |= {step.operation for step in proposed.outline.steps}
+    assert ROUTINES.keys() - used == set(), "add a study to study_outlines.py"
