@@ -70,6 +70,15 @@ OTHERS = {
     "service history": "products.services.node.host.history:_Outline",
     "service lost terms": "products.services.node.host.service_host:_LastLost",
     "service replication": "products.services.node.host.replication:_Saved",
+    "client/batches activity": "client.batches.records:Activity",
+    "client/batches call": "client.batches.map_store:StoredCall",
+    "client/batches draft": "client.batches.map_store:define_stored_draft()",
+    "client/batches map": "client.batches.map_store:MapFacts",
+    "client/batches options": "cli.options.job_options:JobOptions",
+    "client/batches order": "client.batches.records:BatchOrder",
+    "client/batches run": "client.batches.records:BatchRun",
+    "client/batches segment": "client.chains.store:SegmentRow",
+    "client/batches segment output": "client.chains.store:SegmentOutput",
     "client/data": "client.keys.keyring:DataKeys",
     "client/maps": "client.functions.map_journal:JournalEntry",
     "client/models": "client.keys.keyring:KeptModel",
@@ -94,6 +103,8 @@ OTHERS = {
     "cache record": "execute.packages.cache:CacheRecord",
     "each result": "client.each.file_results:SavedRun",
     "hosted run": "cli.hosts.tickets:Ticket",
+    "image.json": "execute.sandbox.messages:ImageUnpacked",
+    "project differences": "publishing.projects.known_differences:KnownDifferences",
     "project state": "publishing.project_record:ProjectState",
     "project step": "publishing.projects.step_results:StepResult",
     "quorate.lock": "publishing.lock_file:Entries",
@@ -120,7 +131,9 @@ OTHERS = {
 
 
 def class_named(name: str) -> Any:
-    return pkgutil.resolve_name(f"quorate.{name}")
+    """A name that ends in `()` is that of a function which returns the class."""
+    found = pkgutil.resolve_name(f"quorate.{name.removesuffix('()')}")
+    return found() if name.endswith("()") else found
 
 
 def lines() -> set[str]:
