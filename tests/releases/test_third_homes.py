@@ -17,6 +17,7 @@ from typing import Any
 import msgspec
 import pytest
 from tests.releases import stored_forms
+from tests.releases.frozen_batches import require_batches_go_on
 from tests.releases.frozen_files import RELEASES, list_releases, read_json
 from tests.releases.frozen_homes import (
     Commands,
@@ -106,8 +107,8 @@ def list_native_services(network: str) -> list[str]:
 def unpack_frozen(name: str, folder: Path) -> None:
     release, archive = name.split("/")
     unpack(RELEASES / release / "home" / f"{archive}.tar.xz", folder)
-    for providers in RELEASES.glob(f"{release}/home/{archive}.providers.tar.xz"):
-        unpack(providers, folder)
+    for part in RELEASES.glob(f"{release}/home/{archive}.*.tar.xz"):
+        unpack(part, folder)
 
 
 def require_as_said(commands: Commands, said: dict[str, Any]) -> None:
@@ -212,6 +213,10 @@ class TestLocalNetwork:
         assert done["jobs"][: len(paid_parts)] == paid_parts, "the journal of the map was not recognised"
         new_jobs = {job["job"] for job in commands.ask("local", "list")["jobs"]} - before
         assert len(new_jobs) == PARTS_OF_THE_MAP - len(paid_parts)
+
+    def test_each_unfinished_batch_goes_on_and_pays_no_run_twice(self, commands: Commands, local: str) -> None:
+        if batches := SAID[local].get("batches"):  # since release 0.7.0
+            require_batches_go_on(commands, batches)
 
     def test_the_job_that_was_running_ends(self, commands: Commands, local: str) -> None:
         job = SAID[local]["running"]

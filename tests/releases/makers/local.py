@@ -10,6 +10,7 @@ import time
 from pathlib import Path
 from typing import Any
 
+from tests.releases.makers import batches
 from tests.releases.makers.workplace import (
     VERIFIED,
     answers,
@@ -196,6 +197,7 @@ def fill_network() -> dict[str, Any]:
     keep_receipt("local", "service receipt notes 1", "service_of_edition_2.json")
     case = pay_from_a_cover()
     team = work_in_a_team()
+    unfinished = batches.leave_unfinished_batches()
     use_the_market()
     killed = subprocess.run([sys.executable, "squares.py", "kill"], stdout=subprocess.PIPE, check=False)
     parts = json.loads(killed.stdout)
@@ -213,11 +215,11 @@ def fill_network() -> dict[str, Any]:
     )
     running = ask("local", "submit endless.wat --public --proof rerun --fuel 1e11 --hours 0.01")["job"]
     until(lambda: ask("local", f"status {running}")["state"] == "running")
-    jobs = [public, native, private]
-    return {"jobs": jobs, "running": running, "parts": parts, "contract": contract, "answers": said | team}
+    ids = {"jobs": [public, native, private], "running": running, "parts": parts, "contract": contract}
+    return ids | {"batches": unfinished, "answers": said | team}
 
 
 def make() -> None:
     write_files(FILES)
     shutil.copy(ROOT / "examples/contracts/counter.mha", ".")
-    freeze_network(fill_network, running=("local",), kept=("local", "ann", "ben", "files"))
+    freeze_network(fill_network, running=("local",), kept=("local", "ann", "ben", batches.HOME, "files"))

@@ -13,6 +13,7 @@ import tarfile
 import time
 from collections.abc import Callable
 from fnmatch import fnmatch
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
@@ -28,6 +29,12 @@ VERIFIED = OUT / "verified"
 ATTEMPTS = 3
 FILE_TIME_S = 1_790_000_000
 LEFT_OUT = ("log.txt", "supervisor.log", "cometbft.log", "artefacts", "__pycache__")
+LOCAL_ARCHIVES = {
+    "first_providers": ("local/provider-[12]",),
+    "last_providers": ("local/provider-[3-9]",),
+    "inputs": ("local/node/blobs", "*/client/batches"),
+    "ledger": ("local/sequencer",),
+}
 
 
 def attempt(home: str, line: str) -> tuple[int, str]:
@@ -104,13 +111,14 @@ def write_files(files: dict[str, str]) -> None:
         os.utime(name, (FILE_TIME_S, FILE_TIME_S))
 
 
-def write_archive(name: str, top: Path, *patterns: str, without: str = "") -> None:
+def write_archive(name: str, top: Path, *patterns: str, without: tuple[str, ...] = ()) -> None:
     """Archive what the patterns match below `top`, without logs, compiled programs and the user's name."""
 
     def clean(entry: tarfile.TarInfo) -> tarfile.TarInfo | None:
         entry.uname = ""
         entry.gname = ""
-        return None if Path(entry.name).name in LEFT_OUT or fnmatch(entry.name, without) else entry
+        is_left_out = Path(entry.name).name in LEFT_OUT or any(fnmatch(entry.name, pattern) for pattern in without)
+        return None if is_left_out else entry
 
     with tarfile.open(output_path(name), "w:xz", preset=9) as archive:
         for pattern in patterns:
@@ -134,10 +142,11 @@ def freeze_network(fill: Callable[[], dict[str, Any]], running: tuple[str, ...],
 
 
 def archive_homes(top: Path, kept: tuple[str, ...]) -> None:
-    """Archive the homes. The providers of the local network go apart, because one file would be too large."""
+    """Archive the homes. The local network takes several files, because one would be too large."""
     if PART == "local":
-        write_archive("home/local.providers.tar.xz", top, "local/provider-?")
-        write_archive("home/local.tar.xz", top, *kept, without="local/provider-?")
+        for name, patterns in LOCAL_ARCHIVES.items():
+            write_archive(f"home/local.{name}.tar.xz", top, *patterns)
+        write_archive("home/local.tar.xz", top, *kept, without=tuple(chain(*LOCAL_ARCHIVES.values())))
     else:
         write_archive(f"home/{PART}.tar.xz", top, *kept)
 

@@ -1,0 +1,55 @@
+"""Continues the batch, the detached map and the chain that `makers/batches.py` has left unfinished."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import sqlite3
+import subprocess
+import sys
+from typing import Any
+
+from tests.releases.frozen_homes import Commands
+from tests.support.networks.network import until
+
+HOME = "cleo"
+COUNT = 12
+SEGMENTS = 5
+END_WAIT_S = 600
+
+
+def relocate_batches(commands: Commands) -> None:
+    """The order of a batch names its working directory and that of its results."""
+    query = "UPDATE facts SET json = CAST(replace(json, '/tmp/specimen-local', ?) AS BLOB)"
+    for path in (commands.folder / HOME).rglob("batch.sqlite"):
+        with contextlib.closing(sqlite3.connect(path)) as database, database:
+            database.execute(query, (str(commands.folder),))
+
+
+def require_batches_go_on(commands: Commands, said: dict[str, Any]) -> None:
+    relocate_batches(commands)
+    ids, files = said["ids"], commands.folder / "files"
+    assert {one["batch"] for one in commands.ask(HOME, "list")["batches"]} == set(ids.values())
+    for batch in ids.values():
+        until(lambda batch=batch: commands.ask(HOME, f"status {batch}")["state"] != "running", END_WAIT_S, 1)
+        progress = commands.ask(HOME, f"status {batch}")
+        assert (progress["state"], progress["done"]) == ("ended", progress["runs"]), progress
+    for kind in ("each", "map"):
+        jobs = {run["file"]: run["job"] for run in commands.ask(HOME, f"list {ids[kind]}")["runs"]}
+        assert said["jobs"][kind].items() <= jobs.items(), "a run was paid for twice"
+
+    for number in range(COUNT):
+        assert f"words/{number}.txt" in (files / f"echoed/elements/{number}/printed-output.txt").read_text()
+
+    environment = os.environ | {"QUORATE_HOME": str(commands.folder / HOME)}
+    command = [sys.executable, "cubes.py", ids["map"]]
+    values = json.loads(subprocess.check_output(command, cwd=files, env=environment, timeout=END_WAIT_S))
+    assert values == [number**3 for number in range(COUNT)]
+
+    commands.ask(HOME, f"result {ids['chain']} --out counted")
+    assert (files / "counted/step.txt").read_text() == str(SEGMENTS)
+    commands.ask(HOME, f"receipt {ids['chain']} --out chain.json")
+    report = commands.ask(HOME, "verify chain.json")
+    assert (report["outcome"], len(report["jobs"])) == ("valid", SEGMENTS)
+    assert set(said["jobs"]["chain"].values()) <= set(report["jobs"]), "a segment was paid for twice"
