@@ -232,6 +232,12 @@ def test_a_log_rank_test_that_is_written_by_hand_keeps_the_digits_of_its_wide_di
     assert run_split(analysis, table) == pytest.approx(analysis(table), rel=1e-6)
 
 
+def test_the_sigmoid_of_a_column_keeps_its_filter_and_its_missing_cells():
+    table = draw_trial()
+    found = run_split(lambda t: qs.sigmoid(t[t["age"] > 50]["dose"] / 500 - 2).mean(), table)
+    assert found == pytest.approx((1 / (1 + np.exp(2 - table[table["age"] > 50]["dose"] / 500))).mean(), rel=1e-6)
+
+
 def test_an_outcome_with_another_range_is_refused():
     with pytest.raises(NotOnShares, match="must have only 0 and 1"):
         qs.program(lambda t: qs.glm(t, "visits", ["age"], family="binomial"), style="pandas").preview(draw_trial())

@@ -8,6 +8,7 @@ from typing import Any, NoReturn, TypeVar
 
 from quorate.errors import InvalidField, NotOnShares
 from quorate.model.job_parts.mpc_plan import STEPS_MAX
+from quorate.products.shares.client.frames.series import SecretSeries, combine
 from quorate.products.shares.client.tracing.leak_check import marked
 from quorate.products.shares.client.tracing.refusals import unsupported
 from quorate.products.shares.client.tracing.secret import SUPPORTED, TRACING, Secret, apply, secrets_in, shared
@@ -102,7 +103,7 @@ def sigmoid(x: Any) -> Any:
     Args:
         x: A secret or plain array.
     """
-    return apply("sigmoid", x)
+    return combine("sigmoid", x) if isinstance(x, SecretSeries) else apply("sigmoid", x)
 
 
 def convolve(a: Any, kernel: Any, mode: str = "full") -> Any:
