@@ -133,6 +133,35 @@ def test_binomial_counts_and_weighted_proportions_equal_their_single_trials(as_p
     assert_fit(run_split(analysis, table), *fit_logistic(pd.concat(single, ignore_index=True)))
 
 
+@pytest.mark.parametrize("family", ["binomial", "poisson"])
+def test_rare_events_among_many_observations_keep_their_standard_errors(family):
+    random = np.random.default_rng(SEED)
+    table = pd.DataFrame({"age": random.integers(30, 90, 300), "people": random.integers(1000, 4000, 300)})
+    table["cases"] = random.poisson(table["people"] * np.exp(-8 + (table["age"] - 60) / 30))
+    table["others"] = table["people"] - table["cases"]
+    # The Poisson regression gets a row for the cases of each age, and one for the others.
+    rows = pd.concat([table.assign(ill=1, people=table["cases"]), table.assign(ill=0, people=table["others"])])
+    if family == "poisson":
+        found = run_split(lambda t: qs.glm(t, "ill", ["age"], family=family, weights="people"), rows)
+    else:
+        found = run_split(lambda t: qs.glm(t, ["cases", "others"], ["age"], family=family), table)
+    x = np.column_stack([np.ones(300), table["age"]])
+
+    def differentiate(estimates):
+        odds = np.exp(x @ estimates)
+        rates, spread = (odds, 1) if family == "poisson" else (odds / (1 + odds), 1 + odds)
+        fitted = rates * table["people"].to_numpy()
+        return x.T @ (table["cases"] - fitted), x.T * (fitted / spread) @ x
+
+    assert_fit(found, *maximize(differentiate, 2))
+
+
+def test_a_covariate_that_is_constant_in_each_stratum_has_no_estimate():
+    table = draw_trial(120).assign(pair=np.arange(120) // 2, age=np.arange(120) // 2 * 7 % 50)
+    with pytest.raises(InvalidField, match="not converged"):
+        run_split(lambda t: qs.cox(t, "weeks", "relapsed", ["age"], strata="pair"), table)
+
+
 def test_a_fit_is_suppressed_if_weights_or_strata_leave_it_few_rows():
     table = draw_trial(60).assign(weight=[1] * 6 + [0] * 54, stratum=[0, 0, 0, *range(1, 58)], relapsed=1)
     for analysis in (

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import os
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass, fields
@@ -164,6 +165,7 @@ def join(
     command verifies it and its draw, and encrypts your keys for the three operators. Until then you can withdraw.
     """
     from quorate import shares  # noqa: F401
+    from quorate.client.keys.keyring import AS_VARIABLE
     from quorate.products.shares.cli.arguments import reading_of
     from quorate.products.shares.client.owners.blocking import joiner_of, require_agreed
     from quorate.products.shares.client.owners.inputs import opened
@@ -180,7 +182,8 @@ def join(
         _show(joiner.reading)
     if table is not None and not (joiner.has_joined or how.yes or how.agree):
         _confirm(joiner.reading.id, output)
-    again = f"quorate shares join {proposal}"
+    pseudonym = os.environ.get(AS_VARIABLE)
+    again = f"quorate shares join {proposal}" + (f" --as {pseudonym}" if pseudonym else "")
     source = opened(joiner.work, table, reading_of(how))
     read: dict[str, Any] = {"tables": []}
     if table is not None or joiner.has_joined:

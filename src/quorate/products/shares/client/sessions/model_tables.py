@@ -22,6 +22,8 @@ STEP_MAX = 0.01
 """If the covariates separate the outcomes, the changing rows have no weight. So the step itself is limited too."""
 CONDITION_MAX = 1e7
 """Beyond this condition number of the standardized covariates, the fit would rest on the errors of rounding."""
+INFORMATION_MIN = 0.1
+"""Less information about a covariate of variance 1 could be noise, as for one that is constant in each stratum."""
 _DEPENDENT = "omit any covariate that is constant, or is a linear combination of the others"
 
 
@@ -72,7 +74,7 @@ def _tabulate_fit(
     if (scales == largest_scales).any():
         message = f"{names[has_intercept + int(scales.argmax())]} is constant, or varies too little within its range"
         raise InvalidField(message, field=field, fix="omit that covariate, or declare a narrower range for it")
-    _require_regular(information, field)
+    _require_regular(information, field, INFORMATION_MIN)
     covariance = np.linalg.inv(information)
     unwhiten = linalg.block_diag(np.eye(int(has_intercept)), whitening)
     _require_regular(unwhiten @ covariance @ unwhiten.T, field)
@@ -88,14 +90,17 @@ def _tabulate_fit(
     return _tabulate(names, estimates, np.diagonal(back @ covariance @ back.T), level, stats.norm)
 
 
-def _require_regular(matrix: Any, field: str) -> None:
+def _require_regular(matrix: Any, field: str, least: float = 0) -> None:
     eigenvalues = np.linalg.eigvalsh(matrix)
-    if not eigenvalues[0] * CONDITION_MAX > eigenvalues[-1] > 0:
+    if not (eigenvalues[0] > least and eigenvalues[0] * CONDITION_MAX > eigenvalues[-1]):
         raise _describe_divergence(field)
 
 
 def _describe_divergence(field: str) -> InvalidField:
-    fix = "omit covariates that separate the outcomes or nearly depend on others, or pass more iterations"
+    fix = (
+        "omit covariates that separate the outcomes or nearly depend on others or on the strata, declare narrower "
+        "ranges for counts and weights, or pass more iterations"
+    )
     return InvalidField("the fit has not converged, so there are no estimates", field=field, fix=fix)
 
 

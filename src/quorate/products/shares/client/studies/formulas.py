@@ -29,7 +29,11 @@ _TOO_INTRICATE = "the plan is too intricate to be explained to an owner", "use f
 _SIGNS = {"add": "+", "subtract": "-", "less": "<", "equal": "=="}
 _OPPOSITES = {"less": ">=", "equal": "!="}
 _MODEL_NAMES = {"logistic": "a logistic", "poisson": "a Poisson", "cox": "a Cox"}
-_MODEL_OPTIONS = {"logistic": {"weights": "1"}, "poisson": {"weights": "1", "offset": "0"}, "cox": {"strata": "0"}}
+_MODEL_OPTIONS = {
+    "logistic": {"successes out of": "1"},
+    "poisson": {"in total for a number of observations of": "1", "with the offset": "0"},
+    "cox": {"with the strata": "0"},
+}
 """The operands between a model's outcome and its covariates, and how they read if they are not used."""
 
 
@@ -289,7 +293,7 @@ def _describe_model(name: str, texts: list[str]) -> str:
         outcome = f"the time {outcome} and the event {covariates.pop(0)}"
     for option, default in _MODEL_OPTIONS[name].items():
         if (text := covariates.pop(0)) != default:
-            outcome += f" with the {option} {text}"
+            outcome += f" {option} {text}"
     return (
         f"{_MODEL_NAMES[name]} regression of {outcome} on {', '.join(covariates)}: its coefficients, gradient and "
         "information matrix, and the means, spreads and correlations of the covariates"

@@ -23,6 +23,7 @@ DEVIATIONS_MAX = 64
 COEFFICIENT_POINT = 22
 SCORE_POINT = 24
 _COEFFICIENT_MAX = 32
+_OPENED_BITS_MAX = 116
 _INVERSE_MAX = 4096
 _INVERSE_STEPS_FIRST = 7
 _INVERSE_STEPS = 4
@@ -62,12 +63,24 @@ class Covariates(NamedTuple):
     outliers: Fixed
 
 
+class RowTerms(NamedTuple):
+    """What each row adds to the derivatives of a log-likelihood, as columns. `limits` has what was clamped for them.
+
+    With the design X, the gradient is X' `residuals`. The information matrix is X' diag(`variances`) X, less M' M for
+    the `means` M of a Cox regression's risk sets.
+    """
+
+    residuals: Fixed
+    variances: Fixed
+    limits: Limits
+    means: Fixed | None = None
+
+
 class Derivatives(NamedTuple):
-    """The log-likelihood's gradient as a column, and its information matrix. `limits` has what was clamped for them."""
+    """The log-likelihood's gradient as a column, and its information matrix."""
 
     gradient: Fixed
     information: Fixed
-    limits: Limits
 
 
 def fit_into_unit(low: int, high: int) -> tuple[int, int]:
@@ -124,21 +137,21 @@ class Problem(NamedTuple):
     """
 
     design: Fixed
-    differentiate: Callable[[Fixed], Derivatives]
+    differentiate: Callable[[Fixed], RowTerms]
     start: Fixed
     size: int
     keep: Fixed | None
 
 
-def fit(problem: Problem, iterations: int) -> tuple[Fixed, Derivatives]:
-    """Return the coefficients as a column, and the derivatives there."""
+def fit(problem: Problem, iterations: int) -> tuple[Fixed, Derivatives, Limits]:
+    """Return the coefficients as a column, the derivatives there, and what was clamped for those."""
     design = problem.design
     count = design.shape[1]
     identity = design.constant(np.eye(count, dtype=int))
     coefficients = problem.start
     inverse = identity
     for iteration in range(iterations):
-        gradient, information, _ = problem.differentiate((design @ coefficients).round(SCORE_POINT))
+        gradient, information = _sum_rounded(design, problem.differentiate((design @ coefficients).round(SCORE_POINT)))
         information = information.shorten(60).round(12).clamp(-problem.size, problem.size)
         gradient = gradient.shorten(60).round(16).clamp(-problem.size, problem.size)
         limits = design.constant([count << at for at in range(problem.size.bit_length())])
@@ -150,7 +163,29 @@ def fit(problem: Problem, iterations: int) -> tuple[Fixed, Derivatives]:
         if problem.keep is not None:
             step = _shorten_step(step.clamp(-_COEFFICIENT_MAX, _COEFFICIENT_MAX), design, problem.keep)
         coefficients = (coefficients + step).clamp(-_COEFFICIENT_MAX, _COEFFICIENT_MAX)
-    return coefficients, problem.differentiate((design @ coefficients).round(SCORE_POINT))
+    terms = problem.differentiate((design @ coefficients).round(SCORE_POINT))
+    return coefficients, _sum_exactly(design, terms), terms.limits
+
+
+def _sum_rounded(design: Fixed, terms: RowTerms) -> Derivatives:
+    """Return derivatives that are narrow enough for further steps. Wide declared ranges cost them digits."""
+
+    def multiply_columns(x: Fixed, y: Fixed) -> Fixed:
+        return multiply_rounded(x.transpose(), y, 24, is_matmul=True)
+
+    information = multiply_columns(design, multiply_rounded(design, terms.variances, 16))
+    if terms.means is not None:
+        information -= multiply_columns(terms.means, terms.means)
+    return Derivatives(multiply_columns(design, terms.residuals), information)
+
+
+def _sum_exactly(design: Fixed, terms: RowTerms) -> Derivatives:
+    """Return the derivatives that are opened. They keep their digits, so the client notices if the steps lost any."""
+    room = _OPENED_BITS_MAX - 2 * design.gate.bits - design.shape[0].bit_length()
+    information = design.transpose() @ (design * terms.variances.shorten(room))
+    if terms.means is not None:
+        information -= terms.means.transpose() @ terms.means
+    return Derivatives(design.transpose() @ terms.residuals, information)
 
 
 def _refine_inverse(matrix: Fixed, inverse: Fixed, steps: int) -> Fixed:

@@ -13,8 +13,9 @@ import numpy as np
 
 from quorate.products.shares.client.tracing.routines import newton
 from quorate.products.shares.client.tracing.routines.fixed import Fixed, concatenate, multiply_rounded, stack_columns
-from quorate.products.shares.client.tracing.routines.newton import Covariates, Derivatives, Limits, Problem
+from quorate.products.shares.client.tracing.routines.newton import Covariates, Limits, Problem, RowTerms
 from quorate.products.shares.client.tracing.routines.nonlinear import (
+    ARGUMENT_BITS_MAX,
     EXP_ARGUMENT_MAX,
     divide,
     exp,
@@ -37,19 +38,21 @@ def sum_cross_products(keep: Fixed, columns: Sequence[Fixed]) -> Fixed:
 
 def _solve(problem: Problem, covariates: Covariates, keep: Fixed, iterations: int) -> list[Fixed]:
     """Fit the model, and return what the client needs. The last result is 1 if a value had to be clamped."""
-    coefficients, (gradient, information, limits) = newton.fit(problem, iterations)
+    coefficients, (gradient, information), limits = newton.fit(problem, iterations)
     is_clamped = keep.constant(0).less(limits.count_exceeded(covariates.outliers))
     _, centres, scales, whitening, _ = covariates
     return [coefficients, gradient, information, centres, scales, whitening, is_clamped]
 
 
-def _differentiate(design: Fixed, residuals: Fixed, weights: Fixed, limits: Limits) -> Derivatives:
-    gradient = _multiply_columns(design, residuals)
-    return Derivatives(gradient, _multiply_columns(design, multiply_rounded(design, weights, 16)), limits)
+def _log_of_total(x: Fixed, keep: Fixed) -> Fixed:
+    """Return the rough logarithm of a sum over the kept rows, from which a fit can start."""
+    total = x.shorten(48).dot(keep).shorten(ARGUMENT_BITS_MAX - 1)
+    return log(total.at_least(Fraction(2) ** -total.point))
 
 
-def _multiply_columns(x: Fixed, y: Fixed) -> Fixed:
-    return multiply_rounded(x.transpose(), y, 24, is_matmul=True)
+def _start_from(intercept: Fixed, design: Fixed) -> Fixed:
+    first = design.constant(np.eye(design.shape[1], 1, dtype=int))
+    return intercept.round(newton.COEFFICIENT_POINT).clamp(-30, 30) * first
 
 
 class Outcome(NamedTuple):
@@ -58,22 +61,24 @@ class Outcome(NamedTuple):
     totals: Fixed
     weights: Fixed
 
-    def differentiate(self, design: Fixed, fitted: Fixed, variances: Fixed, limits: Limits) -> Derivatives:
-        """Return the derivatives, from the mean and the variance of one observation of each row."""
+    def weigh(self, fitted: Fixed, variances: Fixed, limits: Limits) -> RowTerms:
+        """Return the terms of the derivatives, from the mean and the variance of one observation of each row."""
         if (self.weights.gate.low, self.weights.gate.high) != (1, 1):
             fitted, variances = (x * self.weights.as_column() for x in (fitted, variances))
-        return _differentiate(design, self.totals.as_column() - fitted, variances, limits)
+        return RowTerms(self.totals.as_column() - fitted, variances, limits)
 
 
 def fit_logistic(keep: Fixed, outcome: Outcome, columns: Sequence[Fixed], iterations: int) -> list[Fixed]:
     covariates = newton.standardize(columns, keep)
     design = concatenate([keep.as_column(), covariates.matrix], 1)
 
-    def differentiate(score: Fixed) -> Derivatives:
+    def differentiate(score: Fixed) -> RowTerms:
         fitted = sigmoid(score).round(24)
-        return outcome.differentiate(design, fitted, (fitted * (1 - fitted)).round(24), Limits())
+        return outcome.weigh(fitted, (fitted * (1 - fitted)).round(24), Limits())
 
-    start = keep.constant(np.zeros((design.shape[1], 1), int), newton.COEFFICIENT_POINT)
+    # From 0, the steps do not overshoot, but each gains only about 1. So only a rare outcome starts elsewhere.
+    log_odds = _log_of_total(outcome.totals, keep) - _log_of_total(outcome.weights - outcome.totals, keep)
+    start = _start_from(log_odds - log_odds.clamp(-4, 4), design)
     size = 4 * keep.gate.size * max(outcome.weights.gate.high, 1)
     return _solve(Problem(design, differentiate, start, size, None), covariates, keep, iterations)
 
@@ -82,18 +87,17 @@ def fit_poisson(keep: Fixed, outcome: Outcome, offset: Fixed, columns: Sequence[
     covariates = newton.standardize(columns, keep)
     design = concatenate([keep.as_column(), covariates.matrix], 1)
     totals, weights = outcome
-    score_max = min(totals.gate.high.bit_length() * 7 // 10 + 2, EXP_ARGUMENT_MAX)
+    count_max = totals.gate.high // max(weights.gate.high, 1)
+    score_max = min(count_max.bit_length() * 7 // 10 + 2, EXP_ARGUMENT_MAX)
 
-    def differentiate(score: Fixed) -> Derivatives:
+    def differentiate(score: Fixed) -> RowTerms:
         limits = Limits()
         score = (score + (offset * keep).as_column()).at_least(-EXP_ARGUMENT_MAX)
         fitted = exp(limits.clamp(score, -EXP_ARGUMENT_MAX, score_max)).round(22)
-        return outcome.differentiate(design, fitted, fitted, limits)
+        return outcome.weigh(fitted, fitted, limits)
 
     mean_offset = divide((offset * keep).sum(), keep.sum().at_least(1)).round(newton.COEFFICIENT_POINT)
-    intercept = log(totals.dot(keep).at_least(1)) - log(weights.dot(keep).at_least(1)) - mean_offset
-    first = keep.constant(np.eye(design.shape[1], 1, dtype=int))
-    start = intercept.round(newton.COEFFICIENT_POINT).clamp(-30, 30) * first
+    start = _start_from(_log_of_total(totals, keep) - _log_of_total(weights, keep) - mean_offset, design)
     size = 4 * keep.gate.size * max(totals.gate.high, 1)
     return _solve(Problem(design, differentiate, start, size, keep), covariates, keep, iterations)
 
@@ -137,7 +141,7 @@ class _CoxLikelihood:
             return sums.inclusive
         return sums.inclusive - multiply_rounded(sums.inclusive - sums.strict, self._fraction, x.point)
 
-    def differentiate(self, score: Fixed) -> Derivatives:
+    def differentiate(self, score: Fixed) -> RowTerms:
         design, event, limits = self._design, self._event, Limits()
         total_max = 64 * design.shape[0]
         score = limits.clamp(score.at_least(-EXP_ARGUMENT_MAX), -EXP_ARGUMENT_MAX, _COX_SCORE_MAX)
@@ -150,8 +154,7 @@ class _CoxLikelihood:
         left_out = inverse * 0 if self._fraction is None else multiply_rounded(inverse, self._fraction, 26)
         baseline = limits.clamp(self._later.spread(left_out, inverse - left_out), -1, _HAZARD_MAX)
         hazard = limits.clamp(multiply_rounded(baseline, risk, 22), -1, _HAZARD_MAX)
-        gradient, information, _ = _differentiate(design, event - hazard, hazard, limits)
-        return Derivatives(gradient, information - _multiply_columns(means, means), limits)
+        return RowTerms(event - hazard, hazard, limits, means)
 
 
 def fit_cox(keep: Fixed, follow_up: FollowUp, columns: Sequence[Fixed], options: Sequence[int]) -> list[Fixed]:
