@@ -16,7 +16,7 @@ pytestmark = pytest.mark.slow
 
 CONTENTS = frozenset({
     "ArrayInput", "ArrayLog", "CallArgument", "CallOutcome", "CallWorld", "DeployOrder", "ElementOutcome",
-    "JobKeyFile", "JobSecrets", "Log", "Output", "RunFile", "RunInput", "StateChange", "Submission",
+    "JobKeyFile", "JobSecrets", "Log", "Output", "RunFile", "RunInput", "StateChange", "Submission", "UncheckedOutput",
 })  # fmt: skip
 """What is in blobs and submissions. These are limited as a whole, and never quoted."""
 

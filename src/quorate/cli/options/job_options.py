@@ -216,7 +216,7 @@ class JobOptions(TableOptions):
     """The Python version, such as 3.8, for a project that specifies none. `python3.8 SCRIPT` means the same."""
     packages_from: Annotated[Path | None, Parameter(group=WHAT), FOR_PACKAGES] = None
     """Read the packages from this file only, such as environment.yml (default: the project's files). `activated` takes
-    the activated environment, and sets those files aside."""
+    only the activated environment."""
     package: Annotated[tuple[str, ...], Parameter(group=WHAT), replace(FOR_PACKAGES, is_before_program=True)] = ()
     """A Python package that the project does not list, such as dipy or dipy==1.9.0. Repeatable."""
     render_to: Annotated[str, Parameter(group=WHAT), replace(FOR_SCRIPTS, is_before_program=True)] = ""
@@ -368,8 +368,8 @@ class JobOptions(TableOptions):
     prove_seconds: Annotated[float | None, Parameter(group=CLOCKS), FOR_PROVING] = None
     """With --proof stark: the timeout for proving, in seconds (default: 300)."""
     budget: Annotated[int | None, Parameter(group=CLOCKS), FOR_NETWORKS] = None
-    """The maximum to reserve for the job, in micro-credits (default: 100,000,000, which is 100 credits).
-    With --each, a budget that you name is for all files together."""
+    """The maximum to reserve for the job, in micro-credits (default: 100,000,000). With --each, a budget that you name
+    is for all files together."""
 
     buy: Annotated[Literal["now", Way] | None, Parameter(group=BUYING), FOR_WAY] = None
     """How to buy the job. now (the default): at the listed prices. negotiate: offer a --price. auction: the lowest
