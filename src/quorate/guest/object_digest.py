@@ -18,6 +18,10 @@ if TYPE_CHECKING:
 
 NO_STATE = b"no state"
 """The digest of an object such as a lock, a file or a connection."""
+_FRAMES_UNCHECKED = 64
+"""A pickler writes frames of about 64 kB. A value with no more than these is never visited a second time."""
+_EXPANSION_MAX = 100
+"""How many times longer than with its memo a visit without it may be."""
 
 
 class _StateVisitor(pickle.Pickler):
@@ -78,16 +82,32 @@ def digest_of(value: object, ignored: Collection[str] = ()) -> bytes:
 
     It leaves out the attributes that are evidently caches, and the private ones that are empty or `ignored`.
     """
-    # Without its memo, the bytes do not depend on which equal parts are one object. But only the memo ends a cycle.
+    # Without its memo, the bytes do not depend on which equal parts are one object. But only the memo ends a cycle, or
+    # avoids exponential time where shared parts have shared parts themselves.
     for has_memo in (False, True):
-        digest = hashlib.sha256()
-        visitor = _StateVisitor(SimpleNamespace(write=digest.update), 5)
-        visitor.ignored = ignored
-        visitor.fast = not has_memo
         try:
-            with warnings.catch_warnings(action="ignore"):
-                visitor.dump(value)
+            return _visit_state(value, ignored, has_memo=has_memo)[0]
         except Exception:
             continue
-        return NO_STATE if value is not None and visitor.last_without_state is value else digest.digest()
     return type(value).__name__.encode()
+
+
+def _visit_state(value: object, ignored: Collection[str], *, has_memo: bool) -> tuple[bytes, int]:
+    """Return the digest of the value, and the number of frames that went into it."""
+    digest = hashlib.sha256()
+    frames = 0
+    count_with_memo = functools.cache(lambda: _visit_state(value, ignored, has_memo=True)[1])
+
+    def write(frame: bytes) -> None:
+        nonlocal frames
+        frames += 1
+        if not has_memo and frames > _FRAMES_UNCHECKED and frames > _EXPANSION_MAX * count_with_memo():
+            raise OverflowError("The shared parts of the value are repeated too often.")
+        digest.update(frame)
+
+    visitor = _StateVisitor(SimpleNamespace(write=write), 5)
+    visitor.ignored = ignored
+    visitor.fast = not has_memo
+    with warnings.catch_warnings(action="ignore"):
+        visitor.dump(value)
+    return NO_STATE if value is not None and visitor.last_without_state is value else digest.digest(), frames
