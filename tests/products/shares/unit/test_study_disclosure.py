@@ -153,6 +153,23 @@ def test_the_explanation_names_the_filter_the_groups_and_the_model():
     assert "a logistic regression of matched(b.died) on a.age, a.doses" in text
 
 
+@pytest.mark.parametrize(
+    ("options", "phrase"),
+    [
+        ({}, "of {a, b}.falls on {a, b}.age:"),
+        ({"offset": "lead"}, "of {a, b}.falls with the offset {a, b}.lead on {a, b}.age:"),
+        ({"weights": "people"}, "of ({a, b}.falls * {a, b}.people) (a total over {a, b}.people observations) on"),
+    ],
+)
+def test_the_explanation_of_a_model_names_only_the_options_that_it_uses(options, phrase):
+    own = qs.expect(50, {"age": (0, 110), "falls": (0, 9), "lead": (0, 2), "people": (1, 5)})
+
+    def study(a, b):
+        return qs.glm(qs.concat([a, b]), "falls", ["age"], family="poisson", **options)
+
+    assert f"a Poisson regression {phrase}" in "\n".join(explain(propose_study(study, [own] * 2)).results)
+
+
 def test_the_explanation_names_the_owners_of_a_stacked_column_with_missing_cells():
     own = qs.expect(20, {"age": (0, 110)}, missing=["age"])
     found = explain(propose_study(lambda a, b, c: qs.concat([qs.concat([a, b]), c])["age"].count(), [own] * 3))

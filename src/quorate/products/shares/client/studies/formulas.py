@@ -15,7 +15,15 @@ from quorate.model.shares.study_outline import OutlineStep
 from quorate.mpc.plans.arrays import constant_array
 from quorate.mpc.plans.circuit import Gate
 from quorate.products.shares.client.studies.layouts import Layout
-from quorate.products.shares.client.studies.operations import ELEMENTWISE, MODELS, MOVES, SUMS, OwnedColumn, require
+from quorate.products.shares.client.studies.operations import (
+    ELEMENTWISE,
+    MODEL_OPERANDS,
+    MODELS,
+    MOVES,
+    SUMS,
+    OwnedColumn,
+    require,
+)
 from quorate.products.shares.client.tracing.routines.catalogue import ARGUMENT_POINT
 from quorate.products.shares.client.tracing.routines.fixed import Fixed
 
@@ -29,12 +37,17 @@ _TOO_INTRICATE = "the plan is too intricate to be explained to an owner", "use f
 _SIGNS = {"add": "+", "subtract": "-", "less": "<", "equal": "=="}
 _OPPOSITES = {"less": ">=", "equal": "!="}
 _MODEL_NAMES = {"logistic": "a logistic", "poisson": "a Poisson", "cox": "a Cox"}
-_MODEL_OPTIONS = {
-    "logistic": {"successes out of": "1"},
-    "poisson": {"in total for a number of observations of": "1", "with the offset": "0"},
-    "cox": {"with the strata": "0"},
+_OPERAND_PHRASES = {
+    "outcome": "{}",
+    "trials": "successes out of {}",
+    "weights": "(a total over {} observations)",
+    "offset": "with the offset {}",
+    "time": "the time {}",
+    "event": "and the event {}",
+    "strata": "with the strata {}",
 }
-"""The operands between a model's outcome and its covariates, and how they read if they are not used."""
+_UNUSED_OPERANDS = {"trials": "1", "weights": "1", "offset": "0", "strata": "0"}
+"""How the optional operands of a model read if the analysis does not use them."""
 
 
 class Formula(NamedTuple):
@@ -288,12 +301,10 @@ def _describe_routine(step: OutlineStep, given: Sequence[Described], results: Se
 def _describe_model(name: str, texts: list[str]) -> str:
     if name == "linear":
         return f"the number, the sums and the sums of all pairwise products of {', '.join(texts)} (least squares)"
-    outcome, *covariates = texts
-    if name == "cox":
-        outcome = f"the time {outcome} and the event {covariates.pop(0)}"
-    for option, default in _MODEL_OPTIONS[name].items():
-        if (text := covariates.pop(0)) != default:
-            outcome += f" {option} {text}"
+    operands = MODEL_OPERANDS[name][1:]  # the caller describes the mask
+    used = [(role, text) for role, text in zip(operands, texts, strict=False) if text != _UNUSED_OPERANDS.get(role)]
+    outcome = " ".join(_OPERAND_PHRASES[role].format(text) for role, text in used)
+    covariates = texts[len(operands) :]
     return (
         f"{_MODEL_NAMES[name]} regression of {outcome} on {', '.join(covariates)}: its coefficients, gradient and "
         "information matrix, and the means, spreads and correlations of the covariates"

@@ -14,9 +14,14 @@ ELEMENTWISE = frozenset({
 })  # fmt: skip
 MOVES = frozenset({"reshape", "transpose", "broadcast", "slice", "take", "windows", "cumsum"})
 SUMS = frozenset({"sum", "dot", "matmul"})
-FIRST_COVARIATE = {"linear": 1, "logistic": 3, "poisson": 4, "cox": 4}
-"""The position of the first covariate among the operands of each model."""
-MODELS = frozenset(FIRST_COVARIATE)
+MODEL_OPERANDS = {
+    "linear": ("mask",),
+    "logistic": ("mask", "outcome", "trials"),
+    "poisson": ("mask", "outcome", "weights", "offset"),
+    "cox": ("mask", "time", "event", "strata"),
+}
+"""The operands of each model that come before its covariates."""
+MODELS = frozenset(MODEL_OPERANDS)
 BY_GROUP = frozenset({"quantiles", "kaplan_meier", "logrank"})
 """The first operand of these has a mask for each group. That of the models and of `ranks` is one mask."""
 KNOWN = ELEMENTWISE | MOVES | SUMS | MODELS | BY_GROUP | {"concatenate", "groups", "join", "ranks"}

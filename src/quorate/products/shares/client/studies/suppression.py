@@ -12,7 +12,7 @@ from typing import NamedTuple, TypeAlias
 
 from quorate.model.shares.study_outline import OutlineStep
 from quorate.products.shares.client.studies.layouts import Layout
-from quorate.products.shares.client.studies.operations import ELEMENTWISE, FIRST_COVARIATE, MOVES, SUMS, require
+from quorate.products.shares.client.studies.operations import ELEMENTWISE, MODEL_OPERANDS, MOVES, SUMS, require
 from quorate.products.shares.client.tracing.routines.fixed import Fixed, concatenate, stack_columns
 
 ROWS_PER_COEFFICIENT = 3
@@ -230,7 +230,7 @@ class Suppression:
     def _summarize(self, name: str, given: Sequence[Guarded], results: Sequence[Fixed]) -> list[Guard]:
         """Guard a routine whose first operand is a mask, or a matrix of them. Its doubts are by group."""
         masks = given[0].x
-        covariates = given[FIRST_COVARIATE.get(name, len(given)) :]
+        covariates = given[len(MODEL_OPERANDS[name]) :] if name in MODEL_OPERANDS else ()
         coefficients = len(covariates)
         if name in ("logistic", "poisson"):
             coefficients += 1  # the intercept
