@@ -23,6 +23,8 @@ ATTEMPTS_MAX = 3
 TICK_MS = 1_000
 SILENT_TICKS_MAX = 5
 """The timeout for a silent peer. It counts ticks and not time, so that a stalled node does not blame its peers."""
+LONG_SESSION_TICKS = 60
+"""A session that has worked this long also waits this long for a silent peer, because more would be lost by its end."""
 LEFT_TICKS_MAX = 2
 """How long a party goes on after a peer has aborted. It may detect the same cheating, which identifies the cheater."""
 
@@ -50,6 +52,7 @@ class SessionState(msgspec.Struct, frozen=True, kw_only=True):
     stage: Literal["greeting", "working", "ended"] = "greeting"
     slot: Literal["", "asked", "held"] = ""
     attempt: int = 1
+    worked_ticks: int = 0  # in all attempts
     fault: SessionFault = ""
     peer: int = 0
 
@@ -175,12 +178,15 @@ def _advanced(state: SessionState) -> SessionState:
 
 def _ticked(state: SessionState, tick: SessionTick) -> SessionState:
     peers = {}
+    silent_ticks_max = LONG_SESSION_TICKS if state.worked_ticks >= LONG_SESSION_TICKS else SILENT_TICKS_MAX
     for place, peer in state.peers.items():
         # A connected peer that has not greeted yet may still be downloading its input.
         is_expected = peer.said.stage != "done" if peer.said else place in tick.gone
         peers[place] = replace(peer, quiet_ticks=peer.quiet_ticks + 1 if is_expected and place not in tick.heard else 0)
-        if peers[place].quiet_ticks > (LEFT_TICKS_MAX if peer.has_ended else SILENT_TICKS_MAX):
+        if peers[place].quiet_ticks > (LEFT_TICKS_MAX if peer.has_ended else silent_ticks_max):
             return _ended(state, "left" if peer.has_ended else "silent", place)
-    if state.stage == "greeting" and state.ticks_left <= 0:
+    if state.stage == "working":
+        return replace(state, peers=peers, worked_ticks=state.worked_ticks + 1)
+    if state.ticks_left <= 0:
         return _ended(state, "worker") if state.slot == "asked" else _ended(state, "absent", _awaited(state)[0])
-    return replace(state, peers=peers, ticks_left=state.ticks_left - (state.stage == "greeting"))
+    return replace(state, peers=peers, ticks_left=state.ticks_left - 1)

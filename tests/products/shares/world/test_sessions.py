@@ -312,6 +312,33 @@ def test_a_provider_that_is_back_in_time_takes_part_in_a_new_attempt() -> None:
     played(story)
 
 
+@pytest.mark.parametrize(
+    ("start_s", "outage_s", "survives"), [(20, 30, False), (70, 30, True), (70, 55, True), (70, 90, False)]
+)
+@pytest.mark.slow
+def test_a_long_session_outlasts_an_outage(start_s: int, outage_s: int, survives: bool, monkeypatch) -> None:
+    async def exchange_slowly(talk: PartySession, messages: Any) -> Any:
+        await asyncio.sleep(100 / ROUNDS)
+        return await real(talk, messages)
+
+    async def story(world: World) -> None:
+        running = asyncio.create_task(world.customers[0].run(small_job(run_ms=300_000), attempts=1))
+        await asyncio.sleep(start_s)
+        away = world.computers["p00"].node_id
+        world.wire.network.partition([away], {one.node_id for one in world.computers.values()} - {away})
+        await asyncio.sleep(outage_s)
+        world.wire.network.heal()
+        if survives:
+            assert answer_of(await running) == ANSWER
+        else:
+            with pytest.raises(SessionFailed):
+                await running
+
+    real = PartySession.exchange
+    monkeypatch.setattr(PartySession, "exchange", exchange_slowly)
+    played(story)
+
+
 @pytest.mark.slow
 def test_frames_of_an_earlier_attempt_are_dropped_or_end_the_session() -> None:
     def replaying(attempt: int, old: list[bytes], frame: bytes) -> list[bytes]:

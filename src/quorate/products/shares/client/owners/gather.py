@@ -116,6 +116,7 @@ class Gatherer:
         job = kept.job.hex()
         if (await self._client.status(job)).needs_wraps:
             await self._client.api.ask(endpoints.wrap, decode(keys.wraps, Wraps))
+        self._report(f"for the operators; `quorate status {job[:12]}` shows whether they have started")
         try:
             result = await self._client.wait(job, final=False)
             count = int(result.arrays()[-1])
