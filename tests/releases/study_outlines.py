@@ -49,6 +49,7 @@ OF_POOLED_ROWS: dict[str, Callable[[Any], Any]] = {
     "cox with strata": lambda t: qs.cox(t, "days", "died", strata="visits", **FIT),
     "cox with strata and Breslow's ties": lambda t: qs.cox(t, "days", "died", strata="visits", ties="breslow", **FIT),
     "survival": lambda t: [qs.kaplan_meier(t, "days", "died", at=[30, 365], by=by) for by in (None, "ward")],
+    "survival with entries": lambda t: qs.kaplan_meier(t, "days", "died", at=[30], by="ward", entry="visits"),
     "logrank": lambda t: qs.logrank(t, "days", "died", "ward"),
 }
 

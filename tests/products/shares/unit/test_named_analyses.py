@@ -10,7 +10,7 @@ pytest.importorskip("pandas", reason="needs the packages of guests")
 import numpy as np
 import pandas as pd
 from scipy import stats
-from tests.support.shares.studies import run_split
+from tests.support.shares.studies import propose_study, run_split, run_study
 
 import quorate.shares as qs
 from quorate.errors import InvalidField, NotOnShares
@@ -158,8 +158,33 @@ def test_rare_events_among_many_observations_keep_their_standard_errors(family):
 
 def test_a_covariate_that_is_constant_in_each_stratum_has_no_estimate():
     table = draw_trial(120).assign(pair=np.arange(120) // 2, age=np.arange(120) // 2 * 7 % 50)
-    with pytest.raises(InvalidField, match="not converged"):
+    with pytest.raises(InvalidField, match=r"age is constant.* or its strata"):
         run_split(lambda t: qs.cox(t, "weeks", "relapsed", ["age"], strata="pair"), table)
+
+
+@pytest.mark.parametrize(("pairs", "on_shares"), [(1500, False), (60, True)])
+def test_a_covariate_that_hardly_varies_within_matched_pairs_has_the_right_error(pairs, on_shares):
+    random = np.random.default_rng(SEED)
+    ages = random.integers(20, 90, (pairs, 1)) + random.integers(0, 2, (pairs, 2))
+    table = pd.DataFrame({"age": ages.ravel(), "pair": np.arange(2 * pairs) // 2, "time": [1, 2] * pairs, "event": 1})
+    found = run_split(lambda t: qs.cox(t, "time", "event", ["age"], strata="pair"), table, on_shares=on_shares)
+    older, younger = ((ages[:, 0] - ages[:, 1] == difference).sum() for difference in (1, -1))
+    assert_fit(found, np.log(older / younger), np.sqrt(1 / older + 1 / younger))
+
+
+def test_covariates_whose_difference_is_lost_in_their_declared_range_are_an_error():
+    random = np.random.default_rng(SEED)
+    gross, tax = random.normal(400_000, 60_000, 300).astype(int), random.integers(0, 600, 300)
+    table = pd.DataFrame({"gross": gross, "net": gross - tax, "moved": (random.integers(-300, 900, 300) < tax) * 1})
+
+    def fit(highest):
+        own = qs.expect(150, {"gross": (0, highest), "net": (0, highest), "moved": (0, 1)})
+        study = propose_study(lambda *t: qs.glm(qs.concat(t), "moved", ["gross", "net"], family="binomial"), [own] * 2)
+        return run_study(study, [table[:150], table[150:]])
+
+    assert fit(10**6)["coef"].notna().all()
+    with pytest.raises(InvalidField, match=r"differs too little .* declare a narrower range"):
+        fit(10**9)
 
 
 def test_a_fit_is_suppressed_if_weights_or_strata_leave_it_few_rows():
@@ -222,6 +247,32 @@ def test_survival_curves_and_the_log_rank_test_on_shares_agree_with_scipy():
         np.testing.assert_allclose(curves.loc[group]["low"][1:], ends.low.evaluate([7.5, 10]), rtol=1e-5)
     expected = stats.logrank(*samples)
     np.testing.assert_allclose(test, [expected.statistic**2, 1, expected.pvalue], rtol=1e-4, atol=1e-6)
+
+
+def test_a_curve_with_late_entries_counts_only_the_rows_that_have_entered():
+    table = draw_trial(150)
+    table["entered"] = np.arange(150) % 12 / 2  # some equal the time of an event, and some are after the row's own
+
+    def analysis(t):
+        return qs.kaplan_meier(t, "weeks", "relapsed", at=[4, 7.5], by="died", entry="entered")
+
+    curves = run_split(analysis, table, on_shares=True)
+    for (group, at), found in curves.iterrows():
+        own = table[(table["died"] == group) & (table["entered"] < table["weeks"])]
+        events = own[(own["relapsed"] == 1) & (own["weeks"] <= at)]["weeks"].value_counts()
+        at_risk = np.array([((own["entered"] < one) & (one <= own["weeks"])).sum() for one in events.index])
+        survival = (1 - events / at_risk).prod()
+        error = survival * np.sqrt((events / (at_risk * (at_risk - events))).sum())
+        np.testing.assert_allclose(found[["survival", "std_err"]], [survival, error], rtol=1e-5)
+
+
+def test_a_curve_is_suppressed_until_five_rows_have_entered():
+    table = pd.DataFrame({"entered": range(30), "time": range(20, 50), "event": [0, 1, 1] * 10})
+
+    def analysis(t):
+        return qs.kaplan_meier(t, "time", "event", at=[3, 4, 30], entry="entered")["survival"]
+
+    assert list(run_split(analysis, table).isna()) == [True, False, False]
 
 
 def test_a_curve_is_suppressed_where_few_remain_and_reaches_0_for_a_single_owner():

@@ -37,7 +37,7 @@ def draw_table(rows):
 
 def classify(x, edges):
     if isinstance(x, pd.Series):
-        return pd.cut(x, edges, labels=["young", "old"]).astype(object)
+        return pd.cut(x, edges, labels=["young", "old"])
     return qs.cut(x, edges, labels=["young", "old"])
 
 
@@ -73,6 +73,11 @@ ANALYSES = [
     lambda t: t.groupby("arm")["weight"].describe(),
     lambda t: t.groupby(t["age"] > 50)["change"].quantile(0.3),
     lambda t: t.groupby(classify(t["age"], [20, 50, 85]))["weight"].mean().sort_index(),
+    lambda t: classify(t["age"], [20, 35, 85]).value_counts().sort_index().cumsum(),
+    lambda t: t.assign(band=classify(t["age"], [20, 50, 85])).groupby(["arm", "band"]).size().unstack(),
+    lambda t: t["site"].value_counts(dropna=False).sort_index().to_numpy(),
+    lambda t: t["grade"].where(t["age"] > 40)[t["age"] > 20].value_counts(True, dropna=False).sort_index().to_numpy(),
+    lambda t: np.tanh(np.arctanh(t["age"].corr(t["change"])) + 1 / np.sqrt(t["age"].count() - 3)),
     lambda t: t.groupby("grade")["age"].mean().idxmax(),
     lambda t: (t["weight"] + t["change"] * 2).mean(),
     lambda t: t["weight"].fillna(t["weight"].mean()).var(),
@@ -133,6 +138,17 @@ def test_a_merge_keeps_filters_missing_cells_and_suffixes(how, keys):
     assert_same(qs.program(analysis, style="pandas").preview(left, right), analysis(left, right))
 
 
+def test_a_categorical_of_pandas_keeps_its_order():
+    table = pd.DataFrame({"dose": pd.Categorical(["high", "low", "low", "none"], ["none", "low", "high"])})
+    program = qs.program(lambda t: t["dose"].value_counts().sort_index().cumsum(), style="pandas")
+    assert list(program.preview(table).items()) == [("none", 1), ("low", 3), ("high", 4)]
+
+
+def test_a_list_of_numbers_is_refused_with_the_way_to_declare_categories():
+    with pytest.raises(InvalidField, match="categories as text"):
+        qs.expect(10, {"square": [1, 4, 9]})
+
+
 def test_a_repeated_key_is_an_error():
     program = qs.program(lambda a, b: a.merge(b, on="id")["x"].sum(), style="pandas")
     with pytest.raises(InvalidField, match="two rows of one table have the same id"):
@@ -148,6 +164,7 @@ def test_a_repeated_key_is_an_error():
         (lambda t: t[NUMBERS].mean(axis=1), "axis"),
         (lambda t: t.groupby("arm", dropna=False).size(), "dropna"),
         (lambda t: t["site"].mean(), "has text"),
+        (lambda t: qs.cox(t, "age", "arm", ["change"], weights="grade"), r"'weights'; fix: call cox\(table, time"),
         (lambda t: len(t[t["age"] > 50]), r"shape\[0\]"),
         (lambda t: (t[t["arm"] == 1]["age"] - t["age"]).sum(), "same rows"),
         (lambda t: np.median(t["weight"]), "missing cells"),

@@ -158,7 +158,10 @@ def test_the_explanation_names_the_filter_the_groups_and_the_model():
     [
         ({}, "of {a, b}.falls on {a, b}.age:"),
         ({"offset": "lead"}, "of {a, b}.falls with the offset {a, b}.lead on {a, b}.age:"),
-        ({"weights": "people"}, "of ({a, b}.falls * {a, b}.people) (a total over {a, b}.people observations) on"),
+        (
+            {"weights": "people"},
+            "of ({a, b}.falls * {a, b}.people) (each row is the total of {a, b}.people observations)",
+        ),
     ],
 )
 def test_the_explanation_of_a_model_names_only_the_options_that_it_uses(options, phrase):

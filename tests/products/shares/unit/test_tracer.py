@@ -54,7 +54,7 @@ REFUSED = [
     ("x[x]", NotOnShares, "qs.lookup"),
     ("np.unique(x)", NotOnShares, "np.histogram"),
     ("np.nanmean(x)", NotOnShares, "np.mean"),
-    ("np.cosh(x)", NotOnShares, "np.cos"),
+    ("np.sinc(x)", NotOnShares, "apply it to the program's result"),
     ("x.argsort()", NotOnShares, "np.argmax"),
     ("qs.unique(x)", NotOnShares, "np.histogram"),
     ("np.linalg.lstsq(x, x)", NotOnShares, "np.linalg.solve"),

@@ -162,7 +162,7 @@ def repeat(count: int, step: Callable[[T], T], state: T) -> T:
 
 def missing(name: str) -> NoReturn:
     """Raise AttributeError for an unknown `qs.name`. Inside a program, the tracer raises its `__cause__` instead."""
-    cause = None if name.startswith("_") else unsupported(name, SUPPORTED)
+    cause = None if name.startswith("_") else unsupported(name)
     if name in SUPPORTED:
         cause = NotOnShares(f"there is no qs.{name}", fix=f"use numpy's {name}, which accepts secret values")
     raise AttributeError(f"module 'quorate.shares' has no attribute {name!r}") from cause

@@ -13,13 +13,14 @@ from typing import Any
 from quorate.errors import NotOnShares
 from quorate.model.shares.study_outline import ATTRIBUTES_MAX
 from quorate.products.shares.client.frames.frame import SecretFrame
+from quorate.products.shares.client.frames.refusals import checks_options
 from quorate.products.shares.client.frames.statistics import as_mask, group_rows, require_numbers
 from quorate.products.shares.client.frames.summary import record_step
 from quorate.products.shares.client.sessions.postprocessing import fraction_of
-from quorate.products.shares.client.tracing.arithmetic import coarse
+from quorate.products.shares.client.tracing.arithmetic import aligned, coarse
 from quorate.products.shares.client.tracing.recorder import Scaled
 from quorate.products.shares.client.tracing.routines.catalogue import ITERATIONS_MAX, call_routine
-from quorate.products.shares.client.tracing.routines.newton import SCALE_BITS, fit_into_unit
+from quorate.products.shares.client.tracing.routines.newton import COVARIATE_POINT, SCALE_BITS, fit_into_unit
 from quorate.products.shares.client.tracing.row_functions import require_exact, to_binary_point
 from quorate.products.shares.client.tracing.secret import Secret
 
@@ -47,9 +48,10 @@ class _Data:
         assert isinstance(value, Scaled)
         return coarse(value)
 
-    def read_time(self, name: str) -> Scaled:
-        value: Any = require_numbers(self.frame[name].cells, name).value
-        return require_exact(value, "the time")
+    def read_times(self, names: Sequence[str]) -> list[Scaled]:
+        """Return columns of times in one unit."""
+        values: list[Any] = [require_numbers(self.frame[name].cells, name).value for name in names]
+        return [require_exact(x, "the time") for x in (aligned(*values) if values[1:] else values)]
 
     def read_counts(self, name: str, high: float, what: str) -> Scaled:
         x = self.read(name)
@@ -107,7 +109,8 @@ class _Data:
         placings = []
         for x in covariates.values():
             low, bits = fit_into_unit(x.gate.low, x.gate.high)
-            placings.append((float(low * x.unit), float(2**bits * x.unit), 1 << SCALE_BITS))
+            rounding = 2.0**-COVARIATE_POINT if bits > COVARIATE_POINT else 0
+            placings.append((float(low * x.unit), float(2**bits * x.unit), 1 << SCALE_BITS, rounding))
         return record_step("fit table", self.open(found), placings, names, level, gap=True)
 
 
@@ -129,6 +132,7 @@ def _require_iterations(iterations: int) -> None:
     _require(is_valid, f"a fit cannot have {iterations} iterations", f"pass 1 to {ITERATIONS_MAX}")
 
 
+@checks_options
 def glm(
     table: Any,
     outcome: str | Sequence[str],
@@ -185,6 +189,7 @@ def glm(
     return data.tabulate_fit(found, columns, labels, level)
 
 
+@checks_options
 def cox(
     table: Any,
     time: str,
@@ -216,13 +221,21 @@ def cox(
     names, strata = _list_names(covariates), [*dict.fromkeys(_list_names(strata))]
     data = _Data(table, [time, event, *names, *strata], level)
     columns = data.read_covariates(names)
-    follow_up = [data.read_time(time), data.read_counts(event, 1, "0 and 1"), data.read_strata(strata)]
+    follow_up = [*data.read_times([time]), data.read_counts(event, 1, "0 and 1"), data.read_strata(strata)]
     *found, _ = call_routine("cox", [data.keep, *follow_up, *columns.values()], [iterations, ties == "efron"])
     return data.tabulate_fit(found, columns, list(columns), level)
 
 
+@checks_options
 def kaplan_meier(
-    table: Any, time: str, event: str, *, at: Sequence[float], by: str | None = None, level: float = 0.95
+    table: Any,
+    time: str,
+    event: str,
+    *,
+    at: Sequence[float],
+    by: str | None = None,
+    entry: str | None = None,
+    level: float = 0.95,
 ) -> Any:
     """Estimate the survival at the given times. All events count at their exact times, but those stay secret.
 
@@ -232,6 +245,8 @@ def kaplan_meier(
         event: The name of the column that is 1 for an event, and 0 for censoring.
         at: The times at which to report the curve.
         by: The name of a column of groups, each of which gets its own curve.
+        entry: The name of the column with the time after which a row is at risk (left truncation). As in R, a row
+            is left out unless its entry is before its time.
         level: The confidence level of the intervals, which use Greenwood's variance and the log-minus-log scale.
 
     Returns:
@@ -239,8 +254,8 @@ def kaplan_meier(
     """
     times = [fraction_of(one) for one in at]
     _require(0 < len(times) <= ATTRIBUTES_MAX, f"a curve cannot have {len(times)} times", f"pass 1 to {ATTRIBUTES_MAX}")
-    data = _Data(table, [time, event, by], level)
-    clock = data.read_time(time)
+    data = _Data(table, [time, event, by, entry], level)
+    clock, *starts = data.read_times([time] if entry is None else [time, entry])
     masks = data.keep.after("reshape", attributes=[*data.keep.shape, 1])
     sizes = None
     if by is not None:
@@ -248,12 +263,14 @@ def kaplan_meier(
         assert isinstance(groups.masks.value, Scaled)
         masks = groups.masks.value
         counts = [1] * len(groups.labels) if data.tracing.study_rows else groups.masks.sum(0)
-        sizes = record_step("series", counts, groups.labels, groups.names, None)
-    limits = [min(max(math.floor(one / clock.unit), clock.gate.low - 1), clock.gate.high) for one in times]
-    found = call_routine("kaplan_meier", [masks, clock, data.read_counts(event, 1, "0 and 1")], limits)
+        sizes = record_step("groups", counts, groups.labels, groups.names, None, None)
+    earliest = min(x.gate.low for x in (clock, *starts))
+    limits = [min(max(math.floor(one / clock.unit), earliest - 1), clock.gate.high) for one in times]
+    found = call_routine("kaplan_meier", [masks, clock, data.read_counts(event, 1, "0 and 1"), *starts], limits)
     return record_step("survival table", data.open(found[:3]), list(at), sizes, level, gap=True)
 
 
+@checks_options
 def logrank(table: Any, time: str, event: str, by: str) -> Any:
     """Test whether the survival differs between groups.
 
@@ -269,5 +286,5 @@ def logrank(table: Any, time: str, event: str, by: str) -> Any:
     data = _Data(table, [time, event, by])
     masks = group_rows({by: data.frame[by].cells}, data.frame.rows).masks.value
     assert isinstance(masks, Scaled)
-    found = call_routine("logrank", [masks, data.read_time(time), data.read_counts(event, 1, "0 and 1")])
+    found = call_routine("logrank", [masks, *data.read_times([time]), data.read_counts(event, 1, "0 and 1")])
     return record_step("logrank table", *data.open(found), gap=True)

@@ -268,7 +268,7 @@ class SecretFrame(WithoutRows):
 
     def summarize(self, compute: Callable[[SecretSeries], Any], numeric_only: bool) -> Summary:
         values = {column.name: compute(column) for column in self._list_columns(numeric_only)}
-        summary: Summary = record_step("series", list(values.values()), list(values), [None], None)
+        summary: Summary = record_step("series", list(values.values()), list(values), None)
         summary.by_column = values
         return summary
 

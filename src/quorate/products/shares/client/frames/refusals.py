@@ -33,12 +33,12 @@ def unavailable(name: str) -> NotOnShares:
 
 
 def checks_options(method: _Method) -> _Method:
-    """Make a method refuse by name the options of pandas that it does not have."""
+    """Make a method or an analysis refuse by name the options of other libraries that it does not have."""
 
     @functools.wraps(method)
-    def checked(self: Any, *arguments: Any, **keywords: Any) -> Any:
-        require_options(method.__name__, method, (self, *arguments), keywords)
-        return method(self, *arguments, **keywords)
+    def checked(*arguments: Any, **keywords: Any) -> Any:
+        require_options(method.__name__, method, arguments, keywords)
+        return method(*arguments, **keywords)
 
     return cast(_Method, checked)
 

@@ -288,26 +288,35 @@ class SecretSeries(WithoutRows):
         if not np.ndim(q):
             return self.sample.compute("quantile", q=q)
         levels = [float(level) for level in q]
-        return record_step("series", self.sample.find_quantiles(levels), levels, [None], self.name)
+        return record_step("series", self.sample.find_quantiles(levels), levels, self.name)
 
     @checks_options
     def agg(self, func: Any) -> Any:
         if not isinstance(func, list):
             return self.sample.compute(func)
-        return record_step("series", [self.sample.compute(name) for name in func], func, [None], self.name)
+        return record_step("series", [self.sample.compute(name) for name in func], func, self.name)
 
     aggregate = agg
 
     @checks_options
     def describe(self) -> Any:
         found = self.sample.describe()
-        return record_step("series", list(found.values()), list(found), [None], self.name)
+        return record_step("series", list(found.values()), list(found), self.name)
 
     @checks_options
-    def value_counts(self, normalize: bool = False, sort: bool = True, ascending: bool = False) -> Any:
+    def value_counts(
+        self, normalize: bool = False, sort: bool = True, ascending: bool = False, *, dropna: bool = True
+    ) -> Any:
         groups = group_rows({self.name: self.cells}, self.rows)
+        if not dropna and self.cells.presence is not None:
+            is_missing: Any = both(self.rows.keep, ~self.cells.presence)
+            masks: Any = np.concatenate([groups.masks, is_missing[:, None]], 1)
+            groups = groups._replace(masks=masks, labels=[*groups.labels, np.nan])
         counts = groups.masks.sum(0)
-        found = groups.label(counts / self.count(), "proportion") if normalize else groups.label(counts, "count")
+        if normalize:
+            found = groups.label(counts / (self.count() if dropna else self.size), "proportion")
+        else:
+            found = groups.label(counts, "count")
         return record_step("sorted counts", found, ascending) if sort else found
 
     @checks_options
@@ -383,13 +392,18 @@ def cut(x: Any, bins: Sequence[float], *, right: bool = True, labels: Sequence[A
         t.groupby(qs.cut(t["age"], [18, 40, 65, 100]))["cost"].mean()
     """
     edges = list(bins) if np.ndim(bins) else []
-    is_valid = edges[1:] and edges == sorted(set(edges)) and (labels is None or len(labels) == len(edges) - 1)
+    is_valid = (
+        edges[1:]
+        and edges == sorted(set(edges))
+        and (labels is None or len({*labels}) == len(labels) == len(edges) - 1)
+    )
     if not (isinstance(x, SecretSeries) and is_valid):
-        message = "qs.cut needs a secret column, a list of ascending edges, and one label for each class"
+        message = "qs.cut needs a secret column, a list of ascending edges, and a different label for each class"
         raise NotOnShares(message, fix='list the edges, in a program with style="pandas"')
     values: Any = require_numbers(x.cells, x.name)
     has_passed = [values > edge if right else values >= edge for edge in edges]
     codes = sum(has_passed[1:-1], has_passed[0] * 0)
-    names = [f"({low}, {high}]" if right else f"[{low}, {high})" for low, high in pairwise(edges)]
+    shown = [float(f"{edge:.15g}") if isinstance(edge, float) else edge for edge in edges]  # not 2.6500000000000004
+    names = [f"({low}, {high}]" if right else f"[{low}, {high})" for low, high in pairwise(shown)]
     presence = both(x.cells.presence, has_passed[0] & ~has_passed[-1])
     return SecretSeries(Cells(codes, presence, tuple(names if labels is None else labels)), x.rows, x.name)

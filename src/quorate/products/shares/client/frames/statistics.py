@@ -44,7 +44,7 @@ class Grouping(NamedTuple):
     def label(self, values: Any, name: object) -> Any:
         """Return one value for each group as a Summary. In a study, an empty group is suppressed and not left out."""
         sizes = None if self.masks.tracing.study_rows else self.masks.sum(0)
-        return record_step("series", values, self.labels, self.names, name, sizes)
+        return record_step("groups", values, self.labels, self.names, name, sizes)
 
 
 def group_rows(keys: dict[Any, Cells], rows: Rows) -> Grouping:

@@ -23,7 +23,9 @@ STEP_MAX = 0.01
 CONDITION_MAX = 1e7
 """Beyond this condition number of the standardized covariates, the fit would rest on the errors of rounding."""
 INFORMATION_MIN = 0.1
-"""Less information about a covariate of variance 1 could be noise, as for one that is constant in each stratum."""
+"""Less information about a covariate of variance 1 could be noise."""
+NOISE_MAX = 2e-3
+"""The most that rounding may change a decorrelated covariate. Estimates move by about half as many standard errors."""
 _DEPENDENT = "omit any covariate that is constant, or is a linear combination of the others"
 
 
@@ -63,16 +65,18 @@ def _tabulate_fit(
     opened: Sequence[Any], placings: Sequence[Sequence[float]], names: Sequence[str], level: float
 ) -> Any:
     """`opened` has the results of a routine that uses Newton's method. Each covariate was first mapped to the interval
-    from 0 to 1, and `placings` has the offset and the width of that map, and the scale of a constant covariate."""
+    from 0 to 1, and `placings` has the offset and the width of that map, the scale of a constant covariate, and the
+    step to which the result was rounded, if at all."""
     coefficients, gradient, information, centres, scales, whitening, is_clamped = map(np.asarray, opened)
     if np.isnan(information).any():
         return _tabulate_gaps(names)
     has_intercept = len(names) > len(placings)
     field = "glm" if has_intercept else "cox"
     information = (information + information.T) / 2
-    offsets, widths, largest_scales = np.transpose(placings)
+    offsets, widths, largest_scales, roundings = np.transpose(placings)
     if (scales == largest_scales).any():
         message = f"{names[has_intercept + int(scales.argmax())]} is constant, or varies too little within its range"
+        message += "" if has_intercept else " or its strata"
         raise InvalidField(message, field=field, fix="omit that covariate, or declare a narrower range for it")
     _require_regular(information, field, INFORMATION_MIN)
     covariance = np.linalg.inv(information)
@@ -82,6 +86,10 @@ def _tabulate_fit(
     change = step @ gradient.ravel() / np.diagonal(information).mean()
     if is_clamped or not (change < SCORE_CHANGE_MAX**2 and abs(step).max() < STEP_MAX):
         raise _describe_divergence(field)
+    noise = roundings * scales * np.linalg.norm(whitening, axis=1)
+    if noise.max() > NOISE_MAX:
+        message = f"{names[has_intercept + int(noise.argmax())]} differs too little from other covariates for its range"
+        raise InvalidField(message, field=field, fix="declare a narrower range, or use their differences as covariates")
     back = np.diag([*[1.0] * has_intercept, *(scales / widths)])
     if has_intercept:
         back[0, 1:] = -(offsets / widths + centres) * scales
@@ -99,7 +107,7 @@ def _require_regular(matrix: Any, field: str, least: float = 0) -> None:
 def _describe_divergence(field: str) -> InvalidField:
     fix = (
         "omit covariates that separate the outcomes or nearly depend on others or on the strata, declare narrower "
-        "ranges for counts and weights, or pass more iterations"
+        "ranges for counts and weights, or pass more iterations; very rare events cannot be fitted"
     )
     return InvalidField("the fit has not converged, so there are no estimates", field=field, fix=fix)
 

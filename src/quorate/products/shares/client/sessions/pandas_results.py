@@ -24,11 +24,23 @@ _KEEP_CELLS = frozenset({
 """The methods of pandas after which a suppressed cell is still NaN, and has changed no other cell or its place."""
 
 
-def _build_series(values: Any, labels: Sequence[Any], names: Sequence[Any], name: Any, sizes: Any = None) -> Any:
-    """Return the values as a Series. Labels are tuples if there are several `names`. Empty groups are left out."""
-    index = pd.MultiIndex.from_tuples(labels, names=names) if names[1:] else pd.Index(labels, name=names[0])
+def _build_series(values: Any, labels: Sequence[Any], name: Any) -> Any:
+    return pd.Series(np.ravel(values), labels, name=name)
+
+
+def _label_groups(values: Any, labels: Sequence[Any], names: Sequence[Any], name: Any, sizes: Any) -> Any:
+    """Return a value of each group as a Series. Labels are tuples for several `names`. Empty groups are left out."""
+    levels = [*map(_keep_order, zip(*labels, strict=True) if names[1:] else [labels])]
+    index = pd.MultiIndex.from_arrays(levels, names=names) if names[1:] else levels[0].rename(names[0])
     series = pd.Series(np.ravel(values), index, name=name)
     return series if sizes is None else series[np.broadcast_to(sizes, len(labels)) != 0]
+
+
+def _keep_order(labels: Sequence[Any]) -> Any:
+    """Return an index that `sort_index` and `unstack` leave in this order, as for the classes low, medium and high."""
+    index = pd.Index(list(labels))
+    distinct = index.dropna().unique()
+    return index if distinct.is_monotonic_increasing else pd.CategoricalIndex(index, distinct, ordered=True)
 
 
 def _call_numpy(path: str, arguments: Sequence[Any], keywords: Mapping[str, Any]) -> Any:
@@ -43,6 +55,7 @@ def _sort_counts(counts: Any, is_ascending: bool) -> Any:
 
 STEPS: dict[str, Callable[..., Any]] = {
     "series": _build_series,
+    "groups": _label_groups,
     "sorted counts": _sort_counts,
     "matrix": lambda values, labels: pd.DataFrame(values, labels, labels),
     "columns": lambda columns: pd.concat(columns, axis=1),

@@ -92,10 +92,10 @@ _IN_FRACTIONS = _of_numpy(
     "add subtract multiply divide floor_divide remainder power negative absolute floor ceil trunc matmul "
     "less less_equal greater greater_equal equal not_equal maximum minimum where sum cumsum var max min argmax argmin"
 ) | {"solve": _solve}
-_IN_FLOATS = _of_numpy("sqrt cbrt exp exp2 expm1 log log2 log10 log1p tanh sin cos tan arctan rint quantile") | {
-    "sigmoid": sigmoid,
-    "det": np.linalg.det,
-}
+_IN_FLOATS = _of_numpy(
+    "sqrt cbrt exp exp2 expm1 log log2 log10 log1p rint quantile "
+    "sin cos tan arcsin arccos arctan sinh cosh tanh arcsinh arccosh arctanh"
+) | {"sigmoid": sigmoid, "det": np.linalg.det}
 _AS_THEY_ARE = _of_numpy("reshape transpose broadcast_to concatenate") | {
     "sliding_window_view": np.lib.stride_tricks.sliding_window_view,
     "getitem": operator.getitem,

@@ -40,7 +40,7 @@ _MODEL_NAMES = {"logistic": "a logistic", "poisson": "a Poisson", "cox": "a Cox"
 _OPERAND_PHRASES = {
     "outcome": "{}",
     "trials": "successes out of {}",
-    "weights": "(a total over {} observations)",
+    "weights": "(each row is the total of {} observations)",
     "offset": "with the offset {}",
     "time": "the time {}",
     "event": "and the event {}",
@@ -286,6 +286,7 @@ def _describe_routine(step: OutlineStep, given: Sequence[Described], results: Se
         text = (
             f"the Kaplan-Meier estimate and its variance at {times}, for the time {texts[1]} and the event {texts[2]}"
         )
+        text += f" after the entry {given[3].formula.show(given[1].formula.factor)}" if given[3:] else ""
     elif name == "logrank":
         text = f"the excess events and their covariance (log-rank), for the time {texts[1]} and the event {texts[2]}"
     else:

@@ -57,6 +57,9 @@ def expect(
     described = {name: (0, 1) if isinstance(one, type) else one for name, one in columns.items()}
     listed = {name: one for name, one in described.items() if all(isinstance(end, str) for end in one)}
     ranges = {name: one for name, one in described.items() if name not in listed}
+    if lists := [name for name, one in ranges.items() if len(one) > 2]:
+        fix = 'pass (lowest, highest), or categories as text, such as ["1", "4", "9"]'
+        raise InvalidField(f"the column {min(lists)} has a list of numbers", field="range", fix=fix)
     count = whole_number(rows, "rows", VALUE_ELEMENTS_MAX)
     cells = {name: np.repeat(np.asarray(one[:1]), count) for name, one in described.items()}
     if isinstance(places, int) and places:

@@ -14,6 +14,7 @@ from quorate.model.shares.study_outline import OutlineStep
 from quorate.products.shares.client.studies.layouts import Layout
 from quorate.products.shares.client.studies.operations import ELEMENTWISE, MODEL_OPERANDS, MOVES, SUMS, require
 from quorate.products.shares.client.tracing.routines.fixed import Fixed, concatenate, stack_columns
+from quorate.products.shares.client.tracing.routines.survival import keep_observed
 
 ROWS_PER_COEFFICIENT = 3
 """With fewer rows, a model's coefficients come close to describing single ones."""
@@ -236,6 +237,8 @@ class Suppression:
             coefficients += 1  # the intercept
             if (weights := given[2].x).gate.low < 1:
                 masks *= weights.constant(0).less(weights)
+        if name == "kaplan_meier" and given[3:]:
+            masks = keep_observed(masks, given[1].x, given[3].x)
         least = ROWS_PER_COEFFICIENT * coefficients
         message = f"a regression with {coefficients} coefficients needs {least} rows, so it would always be suppressed"
         require(masks.shape[0] >= least, message, "use fewer covariates, or more rows")

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import difflib
 import inspect
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import cache
 from typing import Any
 
@@ -12,7 +11,7 @@ from quorate.errors import NotOnShares, SecretInPython
 
 _INSTEAD = {
     "histogram": "unique bincount digitize value_counts histogram2d mode",
-    "median": "nanmedian",
+    **{name: f"nan{name}" for name in ("median", "mean", "sum", "min", "std", "var", "quantile", "percentile")},
     "max": "sort partition sort_values nanmax",
     "argmax": "argsort argpartition idxmax",
     "where": "nonzero argwhere flatnonzero select choose compress extract piecewise heaviside loc groupby apply map",
@@ -31,7 +30,7 @@ _OF_PANDAS = {
     "describe": "x.mean(axis=0), x.std(axis=0, ddof=1) and x.quantile([0, 0.25, 0.5, 0.75, 1], axis=0)",
     "rank": "(x.values[:, None] > x.values).sum(axis=1) + 1, in which equal values share their lowest rank",
 }
-"""Advice for pandas methods. For these, the numpy function with the most similar name computes something else."""
+"""Advice for pandas methods."""
 _PREFIXES = {
     **dict.fromkeys(("lookup", "one_hot", "sigmoid", "rescale"), "qs"),
     **dict.fromkeys(("solve", "inv", "det", "norm"), "np.linalg"),
@@ -40,11 +39,14 @@ _PREFIXES = {
 _signature = cache(inspect.signature)
 
 
-def unsupported(name: str, supported: Iterable[str]) -> NotOnShares:
+def unsupported(name: str) -> NotOnShares:
+    """Return the error for an unknown function. A similar spelling is no advice: arctan is not arctanh."""
     if name in _OF_PANDAS:
-        return NotOnShares(f"{name} does not work on secret values", fix=f"write {_OF_PANDAS[name]}")
-    nearest = _NEAREST.get(name) or difflib.get_close_matches(name, set(supported) - {"getitem"}, 1, 0)[0]
-    fix = f"use the closest supported function, {_PREFIXES.get(nearest, 'np')}.{nearest}"
+        fix = f"write {_OF_PANDAS[name]}"
+    elif nearest := _NEAREST.get(name):
+        fix = f"use the closest supported function, {_PREFIXES.get(nearest, 'np')}.{nearest}"
+    else:
+        fix = "apply it to the program's result, or to the plain data before you share it"
     return NotOnShares(f"{name} does not work on secret values", fix=fix)
 
 
@@ -53,7 +55,7 @@ def require_options(name: str, function: Callable[..., Any], given: Sequence[Any
     try:
         signature.bind(*given, **named)
     except TypeError as error:
-        fix = f"call {name}({', '.join(signature.parameters)})"
+        fix = f"call {name}({', '.join(one for one in signature.parameters if one != 'self')})"
         raise NotOnShares(f"{name} does not accept these arguments on secret values: {error}", fix=fix) from None
 
 

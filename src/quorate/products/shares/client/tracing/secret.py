@@ -261,7 +261,7 @@ class Secret(LikeAnArray):
         """Map `x.sum()` to `np.sum(x)`, and so on. `where` is excluded, because it means something else in pandas."""
         if _OTHER_NAMES.get(name, name) in SUPPORTED - {"where"}:
             return lambda *arguments, **keywords: _call_method(self, name, arguments, keywords)
-        raise AttributeError(name) from None if name.startswith("_") else refusals.unsupported(name, SUPPORTED)
+        raise AttributeError(name) from None if name.startswith("_") else refusals.unsupported(name)
 
     def __repr__(self) -> str:
         """Raise while tracing, as for `print([x])`. Later, return a description, which an error report may show."""
@@ -379,7 +379,7 @@ def apply(name: str, /, *given: Any, **named: Any) -> Any:
     """Apply the numpy function `name` to secrets or to plain numbers."""
     name = _OTHER_NAMES.get(name, name)
     if name not in SUPPORTED:
-        raise refusals.unsupported(name, SUPPORTED)
+        raise refusals.unsupported(name)
     arguments, keywords = mapped((given, named), shared)
     if not (secrets := secrets_in((arguments, keywords))):
         return _plain(name)(*arguments, **keywords)

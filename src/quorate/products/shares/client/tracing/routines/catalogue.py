@@ -33,7 +33,7 @@ ROUTINES: dict[str, Callable[[Sequence[Fixed], Sequence[int]], Sequence[Fixed]]]
         x[0], Outcome(x[1], x[2]), x[3].with_point(ARGUMENT_POINT), x[4:], options[0]
     ),
     "cox": lambda x, options: regressions.fit_cox(x[0], FollowUp(x[1], x[2], x[3]), x[4:], options),
-    "kaplan_meier": lambda x, times: survival.estimate_survival(x[0], x[1], x[2], times),
+    "kaplan_meier": lambda x, times: survival.estimate_survival(x[0], x[1], x[2], times, *x[3:4]),
     "logrank": lambda x, _: survival.sum_logrank(x[0], x[1], x[2]),
 }
 

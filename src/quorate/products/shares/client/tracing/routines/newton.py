@@ -88,7 +88,10 @@ def fit_into_unit(low: int, high: int) -> tuple[int, int]:
     return low, (high - low).bit_length()
 
 
-def standardize(columns: Sequence[Fixed], keep: Fixed) -> Covariates:
+def standardize(
+    columns: Sequence[Fixed], keep: Fixed, find_centres: Callable[[Fixed], Fixed] | None = None
+) -> Covariates:
+    """`find_centres` may give each row centres of its own, if the model does not depend on them."""
     placings = [fit_into_unit(x.gate.low, x.gate.high) for x in columns]
     x = stack_columns(
         [(x - low).with_point(bits).round(COVARIATE_POINT) for x, (low, bits) in zip(columns, placings, strict=True)]
@@ -96,13 +99,14 @@ def standardize(columns: Sequence[Fixed], keep: Fixed) -> Covariates:
     kept = keep.as_column()
     count = keep.sum().at_least(1)
     centres = divide((kept.transpose() @ x).reshape(len(columns)), count).round(COVARIATE_POINT).clamp(0, 1)
-    deviations = (x - centres).round(COVARIATE_POINT - 6).transpose()
+    centred = x - (find_centres(x) if find_centres else centres)
+    deviations = centred.round(COVARIATE_POINT - 6).transpose()
     squares = (deviations * keep).dot(deviations)
     # A power of two is close enough, and the client undoes it exactly.
     limits = count * x.constant([2 << 2 * at for at in range(SCALE_BITS)], 2 * SCALE_BITS)
     scales = count_halvings(squares, limits).with_point(0)
     outliers = Limits()
-    matrix = outliers.clamp(((x - centres) * scales).round(22) * kept, -DEVIATIONS_MAX, DEVIATIONS_MAX)
+    matrix = outliers.clamp((centred * scales).round(22) * kept, -DEVIATIONS_MAX, DEVIATIONS_MAX)
     whitening = _find_whitening(divide(multiply_rounded(matrix.transpose(), matrix, 32, is_matmul=True), count))
     matrix = multiply_rounded(matrix, whitening, 16, is_matmul=True) * kept
     matrix = outliers.clamp(matrix, -DEVIATIONS_MAX, DEVIATIONS_MAX)
@@ -180,7 +184,7 @@ def _sum_rounded(design: Fixed, terms: RowTerms) -> Derivatives:
 
 
 def _sum_exactly(design: Fixed, terms: RowTerms) -> Derivatives:
-    """Return the derivatives that are opened. They keep their digits, so the client notices if the steps lost any."""
+    """Return the derivatives that are opened. These sums are exact, so the client notices if the steps lost digits."""
     room = _OPENED_BITS_MAX - 2 * design.gate.bits - design.shape[0].bit_length()
     information = design.transpose() @ (design * terms.variances.shorten(room))
     if terms.means is not None:

@@ -122,18 +122,28 @@ class _CoxLikelihood:
     Breslow's, that fraction is 0. `informative_events` counts the events at which another row is at risk too.
     """
 
-    def __init__(self, keep: Fixed, follow_up: FollowUp, design: Fixed, *, is_efron: bool) -> None:
+    def __init__(self, keep: Fixed, follow_up: FollowUp, columns: Sequence[Fixed], *, is_efron: bool) -> None:
         time, event, strata = follow_up
-        self._design = design
+        is_stratified = strata.gate.low < strata.gate.high
         self._keep = keep.as_column()
         self._event = (event * keep).as_column()
-        self._later = order_by_time(time, event, strata if strata.gate.low < strata.gate.high else None)
-        counts = self._later.sum(self._keep)
+        self._later = order_by_time(time, event, strata if is_stratified else None)
+        self._counts = counts = self._later.sum(self._keep)
+        self.covariates = newton.standardize(columns, keep, self._average_strata if is_stratified else None)
         self.informative_events = (self._event * keep.constant(1).less(counts.inclusive)).sum_all()
         self._fraction = None
         if is_efron:
             tied = (counts.inclusive - counts.strict).at_least(1)
             self._fraction = divide(counts.partial - counts.strict - 1, tied).round(20).clamp(0, 1)
+
+    def _average_strata(self, x: Fixed) -> Fixed:
+        """Return for each kept row the means of its stratum. Subtracting them changes no estimate, and keeps the
+        differences between the strata from cancelling the digits of the information matrix."""
+        sums, count = (self._later.sum(y).strict + self._later.spread(y * 0, y) for y in (x * self._keep, self._keep))
+        means = divide(sums.clamp(0, x.shape[0]), count.clamp(1, x.shape[0])).round(x.point).clamp(0, 1)
+        # Each row rounds at random, but the whole stratum needs one value. So all take that of its first row.
+        is_first = self._keep * self._counts.partial.less(2)
+        return self._later.sum(means * is_first).partial.clamp(0, 1)
 
     def _sum_at_risk(self, x: Fixed) -> Fixed:
         sums = self._later.sum(x)
@@ -142,7 +152,7 @@ class _CoxLikelihood:
         return sums.inclusive - multiply_rounded(sums.inclusive - sums.strict, self._fraction, x.point)
 
     def differentiate(self, score: Fixed) -> RowTerms:
-        design, event, limits = self._design, self._event, Limits()
+        design, event, limits = self.covariates.matrix, self._event, Limits()
         total_max = 64 * design.shape[0]
         score = limits.clamp(score.at_least(-EXP_ARGUMENT_MAX), -EXP_ARGUMENT_MAX, _COX_SCORE_MAX)
         risk = exp(score).round(22) * self._keep
@@ -163,8 +173,8 @@ def fit_cox(keep: Fixed, follow_up: FollowUp, columns: Sequence[Fixed], options:
     A further last result counts the events on which the fit rests. It serves the suppression, and is not opened.
     """
     iterations, is_efron = options
-    covariates = newton.standardize(columns, keep)
-    likelihood = _CoxLikelihood(keep, follow_up, covariates.matrix, is_efron=bool(is_efron))
+    likelihood = _CoxLikelihood(keep, follow_up, columns, is_efron=bool(is_efron))
+    covariates = likelihood.covariates
     start = keep.constant(np.zeros((len(columns), 1), int), newton.COEFFICIENT_POINT)
     problem = Problem(covariates.matrix, likelihood.differentiate, start, 8 * keep.gate.size, keep)
     return [*_solve(problem, covariates, keep, iterations), likelihood.informative_events]

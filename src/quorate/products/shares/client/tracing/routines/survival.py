@@ -4,26 +4,44 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from quorate.products.shares.client.tracing.routines.fixed import Fixed, multiply_rounded
+from quorate.products.shares.client.tracing.routines.fixed import Fixed, concatenate, multiply_rounded
 from quorate.products.shares.client.tracing.routines.nonlinear import divide, log, reciprocal
 from quorate.products.shares.client.tracing.routines.regressions import order_by_time
 
 _POINT = 28
 
 
-def estimate_survival(masks: Fixed, time: Fixed, event: Fixed, times: Sequence[int]) -> list[Fixed]:
+def keep_observed(masks: Fixed, time: Fixed, entry: Fixed) -> Fixed:
+    """Return the masks without the rows that are never at risk."""
+    return masks * entry.less(time).as_column()
+
+
+def _count_at_risk(masks: Fixed, time: Fixed, event: Fixed, entry: Fixed | None) -> Fixed:
+    """Count for each event the rows that are still there, less those that enter at its time or later."""
+    if entry is None:
+        return order_by_time(time, event).sum(masks).partial.dot(masks)
+    order = order_by_time(concatenate([time, entry]), concatenate([event, event * 0]))
+    return order.sum(concatenate([masks, -masks])).partial.rows(0, time.gate.size).dot(masks)
+
+
+def estimate_survival(
+    masks: Fixed, time: Fixed, event: Fixed, times: Sequence[int], entry: Fixed | None = None
+) -> list[Fixed]:
     """Return the logarithm of the survival, Greenwood's sum, whether the curve has reached 0, and the number of rows
-    that remain. The axes of each are the time and the group.
+    at risk. The axes of each are the time and the group.
 
     Tied events are taken one after another. Their factors 1 - 1 / n multiply to the usual 1 - d / n.
     """
-    at_risk = order_by_time(time, event).sum(masks).partial.dot(masks).clamp(1, time.gate.size)
+    masks = masks if entry is None else keep_observed(masks, time, entry)
+    at_risk = _count_at_risk(masks, time, event, entry).clamp(1, time.gate.size)
     left = (at_risk - 1).at_least(1)
-    is_until = 1 - time.constant([[one] for one in times]).less(time)
+    asked = time.constant([[one] for one in times])
+    is_until = 1 - asked.less(time)
+    is_at_risk = 1 - is_until if entry is None else (1 - is_until) * (1 - asked.less(entry))
     events = masks * event.as_column()
     greenwood = reciprocal(at_risk).round(_POINT + 4) * reciprocal(left).round(_POINT + 4)
     terms = (log(left) - log(at_risk), greenwood, at_risk.less(2))
-    return [*(is_until @ (events * term.as_column()) for term in terms), (1 - is_until) @ masks]
+    return [*(is_until @ (events * term.as_column()) for term in terms), is_at_risk @ masks]
 
 
 def sum_logrank(masks: Fixed, time: Fixed, event: Fixed) -> list[Fixed]:
