@@ -204,6 +204,15 @@ def test_linear_regression_has_the_intervals_of_the_t_distribution():
     np.testing.assert_allclose(found[["coef", "std_err", "p_value", "high"]], expected, rtol=1e-8)
 
 
+def test_without_an_intercept_the_first_column_of_text_has_all_its_categories():
+    table = draw_trial(90)
+    found = run_split(lambda t: qs.glm(t, "pressure", ["age", "site"], intercept=False), table)
+    x = pd.get_dummies(table[["age", "site"]]).to_numpy(float)
+    estimates, (squares,), *_ = np.linalg.lstsq(x, table["pressure"])
+    assert list(found.index) == ["age", "site[east]", "site[north]", "site[south]"]
+    assert_fit(found, estimates, np.sqrt(np.diag(np.linalg.inv(x.T @ x)) * squares / (90 - 4)))
+
+
 @pytest.mark.parametrize("strata", [[], ["died", "exposure"]])
 @pytest.mark.parametrize("ties", ["efron", "breslow"])
 def test_cox_regression_with_many_ties(ties, strata):
@@ -275,11 +284,18 @@ def test_a_curve_is_suppressed_until_five_rows_have_entered():
     assert list(run_split(analysis, table).isna()) == [True, False, False]
 
 
+def test_a_curve_is_shown_on_the_day_on_which_all_remaining_rows_are_censored():
+    table = pd.DataFrame({"time": [*range(1, 11), *[52] * 20], "event": [1] * 10 + [0] * 20})
+    assert run_split(lambda t: qs.kaplan_meier(t, "time", "event", at=[52]), table)["survival"][52] == pytest.approx(
+        2 / 3
+    )
+
+
 def test_a_curve_is_suppressed_where_few_remain_and_reaches_0_for_a_single_owner():
     table = pd.DataFrame({"time": range(1, 31), "event": [0, 1, 1] * 10})
 
     def analysis(t):
-        return qs.kaplan_meier(t, "time", "event", at=[25, 26, 30])["survival"]
+        return qs.kaplan_meier(t, "time", "event", at=[26, 27, 30])["survival"]
 
     assert list(run_split(analysis, table).isna()) == [False, True, True]
     assert qs.program(analysis, style="pandas").preview(table)[30] == 0

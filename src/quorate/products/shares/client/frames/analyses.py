@@ -89,13 +89,18 @@ class _Data:
             combined = x if name == names[0] else combined.after("multiply", size).after("add", x)
         return combined
 
-    def read_covariates(self, names: Sequence[str]) -> dict[str, Scaled]:
-        """Return the covariates by their labels. Each category but the first of a column of text becomes one."""
+    def read_covariates(self, names: Sequence[str], *, has_reference: bool = True) -> dict[str, Scaled]:
+        """Return the covariates by their labels. Each category of a column of text becomes one, except for the first.
+        Without `has_reference`, the first such column keeps that too, as in R."""
         found: dict[str, Any] = {}
         for name in names:
             column = self.frame[name]
-            found |= {f"{name}[{one}]": (column == one).cells.values.value for one in column.cells.categories[1:]}
-            found |= {} if column.cells.categories else {name: self.read(name)}
+            if not column.cells.categories:
+                found[name] = self.read(name)
+                continue
+            categories = column.cells.categories[1 if has_reference else 0 :]
+            found |= {f"{name}[{one}]": (column == one).cells.values.value for one in categories}
+            has_reference = True
         message = f"a regression cannot have {len(found)} covariates"
         _require(0 < len(found) <= COVARIATES_MAX, message, f"use 1 to {COVARIATES_MAX}")
         return found
@@ -141,10 +146,11 @@ def glm(
     family: str = "gaussian",
     offset: str | None = None,
     weights: str | None = None,
+    intercept: bool = True,
     level: float = 0.95,
     iterations: int = 9,
 ) -> Any:
-    """Fit a linear, logistic or Poisson regression with an intercept. A fit that has not converged is an error.
+    """Fit a linear, logistic or Poisson regression. A fit that has not converged is an error.
 
     Args:
         table: A table in a program with `style="pandas"`.
@@ -153,6 +159,7 @@ def glm(
         family: "gaussian" for least squares, "binomial" for 0 and 1 or proportions, or "poisson" for counts.
         offset: For "poisson", the name of a column that is added to the linear score, such as the log of an exposure.
         weights: For "binomial" and "poisson", the name of a column that says how many observations each row stands for.
+        intercept: False omits the intercept of a "gaussian" fit. The first column of text then has all its categories.
         level: The confidence level of the intervals.
         iterations: The number of steps of Newton's method. All are computed and paid for.
 
@@ -166,13 +173,14 @@ def glm(
     _require(family in families, f"there is no family {family!r}", f"use one of {', '.join(families)}")
     _require(offset is None or family == "poisson", "only the family poisson has an offset", "omit the offset")
     _require(weights is None or family != "gaussian", "the family gaussian has no weights", "omit the weights")
+    _require(intercept or family == "gaussian", f"the family {family} always has an intercept", "keep the intercept")
     _require_iterations(iterations)
     outcomes, names = _list_names(outcome), _list_names(covariates)
     is_valid = len(outcomes) == 1 or (len(outcomes), family) == (2, "binomial")
     _require(is_valid, f"there are {len(outcomes)} outcomes", "name one column, or two for the family binomial")
     data = _Data(table, [*outcomes, *names, offset, weights], level)
-    columns = data.read_covariates(names)
-    labels = [INTERCEPT, *columns]
+    columns = data.read_covariates(names, has_reference=intercept)
+    labels = [INTERCEPT, *columns] if intercept else [*columns]
     if family == "gaussian":
         values = [*columns.values(), data.read(outcomes[0])]
         (sums,) = call_routine("linear", [data.keep, *values])

@@ -66,9 +66,11 @@ class _Locator:
         self._frame = frame
 
     def __getitem__(self, key: Any) -> Any:
-        mask, columns = key if isinstance(key, tuple) else (key, list(self._frame))
+        mask, columns = key if isinstance(key, tuple) else (key, slice(None))
         is_all = isinstance(mask, slice) and mask == slice(None)
         rows = self._frame.rows if is_all else filter_rows(self._frame.rows, mask)
+        if isinstance(columns, slice):
+            columns = list(import_pandas_results().pd.DataFrame(columns=list(self._frame)).loc[:, columns])
         return SecretFrame(self._frame.lazy_columns, rows)[columns]
 
     def __setitem__(self, key: Any, value: Any) -> None:

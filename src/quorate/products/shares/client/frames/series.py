@@ -269,8 +269,9 @@ class SecretSeries(WithoutRows):
         """Replace each value by its number in a dict. The others become missing."""
         if not isinstance(numbers, Mapping) or not numbers or any(isinstance(x, str) for x in numbers.values()):
             raise unavailable("map")
-        masks = [combine("equal", self, value).cells.values for value in numbers]
-        values = [mask * number for mask, number in zip(masks, numbers.values(), strict=True)]
+        # A term that is always 0 would count as a condition that no row meets, and suppress every result.
+        terms = {value: number for value, number in numbers.items() if number != 0} or numbers
+        values = [combine("equal", self, value).cells.values * number for value, number in terms.items()]
         covers_all = bool(self.cells.categories) and numbers.keys() >= set(self.cells.categories)
         presence = self.cells.presence if covers_all else self.isin(list(numbers)).cells.values
         low, high = np.min([*numbers.values()]), np.max([*numbers.values()])

@@ -55,6 +55,7 @@ EPSILON_MAX = 1000
 AVERAGED_MAX = 8_300_000
 """The most numbers, over all owners, whose shares fit into the input of one operator."""
 OwnerNames = Mapping[str, str] | Sequence[str]
+_ONE_TABLE = "a single owner calls study.run(qs.table(...)) instead"
 
 
 class Proposed(NamedTuple):
@@ -88,13 +89,12 @@ def study_of(program: SharesProgram, min_rows: int | None = None) -> Proposed:
         )
     defaults = {name: one.default for name, one in inspect.signature(program).parameters.items()}
     expected = {name: one for name, one in defaults.items() if isinstance(one, ExpectedTable)}
-    if len(expected) < 2 or len({(one.key, one.key and one.stand_in.rows) for one in expected.values()}) > 1:
-        fix = "give each owner a parameter such as clinic_b=qs.expect(200, {'age': (0, 120)}, key='patient')"
-        raise WrongArguments(
-            "a study needs at least two owners, and joined tables need the same key and number of rows",
-            field="study",
-            fix=fix,
-        )
+    if len(expected) < 2:
+        fix = "give each owner a parameter such as clinic_b=qs.expect(200, {'age': (0, 120)}); " + _ONE_TABLE
+        raise WrongArguments("a study needs at least two owners", field="study", fix=fix)
+    if len({(one.key, one.key and one.stand_in.rows) for one in expected.values()}) > 1:
+        message = "joined tables need the same key and number of rows"
+        raise WrongArguments(message, field="study", fix="pass the same rows and key to each qs.expect")
     study = _Study(program, expected)
     if study.style == "numpy" and min_rows is None:
         with contextlib.suppress(BadPlan, RevealingPlan):  # A study of sums stays one that older releases can join.
@@ -130,12 +130,12 @@ class _Study:
                     given = PlanInput(one.integers.shape, max(one.low, -(2**63)), min(one.high, 2**63 - 1))
                     owned = OwnedColumn(name.replace("_", "-"), 0 if self._key else position, column, given)
                     used[numbers[id(one.integers)]] = owned
-        if len(used) != len(numbers) or len({owned.owner for owned in used.values()}) < len(tables):
-            raise WrongArguments(
-                "the study must use every owner's table, and no other secret value",
-                field="study",
-                fix="change the function accordingly",
-            )
+        if len(used) != len(numbers):
+            message = "the study uses a secret value that belongs to no owner's table"
+            raise WrongArguments(message, field="study", fix="make it a column of a table, or a public number")
+        if unused := {name.replace("_", "-") for name in tables} - {owned.owner for owned in used.values()}:
+            message = f"the study must use every owner's table, but no result depends on that of {min(unused)}"
+            raise WrongArguments(message, field="study", fix=f"remove that parameter; {_ONE_TABLE}")
         return traced, used
 
     def propose_sums(self) -> Proposed:

@@ -45,11 +45,13 @@ def _tabulate_gaps(names: Sequence[str]) -> Any:
 
 
 def _tabulate_linear(sums: Any, units: Sequence[Fraction], names: Sequence[str], level: float) -> Any:
-    """`sums` has the cross products of the integers of the ones, the covariates and the outcome, in these `units`."""
+    """`sums` has the cross products of the integers of the ones, the covariates and the outcome, in these `units`.
+    The ones are a covariate only if there is a name for them."""
     if np.isnan(sums.astype(float)).any():
         return _tabulate_gaps(names)
     exact = sums.astype(object) * np.outer(units, units)
     freedom = int(exact[0, 0]) - len(names)
+    exact = exact[-len(names) - 1 :, -len(names) - 1 :]
     if freedom < 1:
         raise InvalidField("the regression has no more rows than coefficients", field="glm", fix="use more rows")
     try:

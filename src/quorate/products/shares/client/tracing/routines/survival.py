@@ -37,7 +37,9 @@ def estimate_survival(
     left = (at_risk - 1).at_least(1)
     asked = time.constant([[one] for one in times])
     is_until = 1 - asked.less(time)
-    is_at_risk = 1 - is_until if entry is None else (1 - is_until) * (1 - asked.less(entry))
+    is_at_risk = 1 - time.less(asked)
+    if entry is not None:
+        is_at_risk *= 1 - asked.less(entry)
     events = masks * event.as_column()
     greenwood = reciprocal(at_risk).round(_POINT + 4) * reciprocal(left).round(_POINT + 4)
     terms = (log(left) - log(at_risk), greenwood, at_risk.less(2))
