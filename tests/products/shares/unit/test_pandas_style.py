@@ -57,7 +57,7 @@ ANALYSES = [
     lambda t: t[NUMBERS].quantile([0.1, 0.95]),
     lambda t: t[NUMBERS].corr(),
     lambda t: t[t.arm == 1][["age", "change"]].cov(),
-    lambda t: t.isna().sum()[["weight", "site"]],
+    lambda t: t.isna().sum(),
     lambda t: (t["weight"].std(), np.std(t["weight"]), t["weight"].median(), t["weight"].size),
     lambda t: t[(t["age"] > 40) & ~(t["site"] == "east")]["weight"].describe(),
     lambda t: t.loc[t["weight"] != 50, "change"].max(),

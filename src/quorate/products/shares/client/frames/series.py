@@ -243,7 +243,11 @@ class SecretSeries(WithoutRows):
         return self._with(as_mask(self.cells.presence, self.cells.values), None)
 
     def isna(self) -> SecretSeries:
-        return ~self.notna()
+        if self.cells.presence is not None:
+            return ~self.notna()
+        # The range of this product shows that it is 0, so its sum is not suppressed as a count of too few rows.
+        x: Any = self.cells.values.value
+        return self._with(Secret(self.tracing, x.after("multiply", x.constant(0)).read_as("b", 1), True), None)
 
     isnull, notnull = isna, notna
 

@@ -106,7 +106,8 @@ class Suppression:
         elif name == "concatenate":
             guard = self._concatenate(given, step.attributes[0], layout)
         elif name in SUMS:
-            guard = self._sum(step, given, layout)
+            is_known = x.gate.low == x.gate.high and not layout.row_axes  # as the missing cells of a complete column
+            guard = Guard() if is_known else self._sum(step, given, layout)
         elif name == "join":
             return self._join(given, results, layout)
         elif name == "groups":
