@@ -38,6 +38,7 @@ from quorate.products.clauses.cli.templates import TEMPLATES
 REGIONS = ("TG", "TG", "TG", "TG", "GH", "")
 """The regions that the ministry certifies for provider-1 to provider-6. The last provider gets no credential."""
 WITNESSES = TEMPLATES["flood"].witnesses
+APPROVALS = 2  # of the witnesses, which the template's cover needs
 LOSS_MICRO = 412_000  # the payout that the demo expects the farmers to receive
 WITNESS_POLICY = """\
 policy = "witness"
@@ -122,6 +123,7 @@ def play(home: Path, narrator: Narrator, out: Path) -> FloodPlayed:
     key = prompt.quietly("audit key").strip()
     with _run_witnesses(prompt, f"http://{address}", key):
         case = _run_case(prompt)
+        _wait_for_approvals(prompt)
         outputs = {name: _report_witness(prompt, name) for name in WITNESSES}
         paid_micro = _resend_event(prompt, case)
     narrator.step("The office exports the case")
@@ -213,6 +215,16 @@ def _wait_for_line(prompt: Prompt, name: str, prefixes: tuple[str, ...]) -> list
                 field="demo",
                 fix="report this as a bug",
             )
+        time.sleep(PAUSE_S)
+
+
+def _wait_for_approvals(prompt: Prompt) -> None:
+    """A witness prints its approval only when it has the receipt, which can be after the payment."""
+    deadline = time.monotonic() + COMMAND_S_MAX
+    while sum("\napproved " in _log_path(prompt, name).read_text() for name in WITNESSES) < APPROVALS:
+        if time.monotonic() > deadline:
+            message = "the farmers were paid, but too few witnesses have reported their approval"
+            raise errors.WorldError(message, field="demo", fix="report this as a bug")
         time.sleep(PAUSE_S)
 
 
