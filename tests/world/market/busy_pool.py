@@ -93,7 +93,7 @@ class Sweep(NamedTuple):
 class Figures(NamedTuple):
     """`ideal_hours` counts only the runs that must agree. `short_minutes` is the median of `short_waits`, the
     times until another user's results. `quoted_odds` are those of a wrong result that the quote gives for one draw, if
-    three operators collude."""
+    three operators collude. Of all `rounds`, `lost_rounds` had enough colluders among the members drawn first."""
 
     finished: int
     wrong: int
@@ -106,6 +106,8 @@ class Figures(NamedTuple):
     draws: int = 0
     quoted_odds: float = 0
     short_waits: tuple[float, ...] = ()
+    rounds: int = 0
+    lost_rounds: int = 0
 
 
 @dataclass
@@ -114,6 +116,12 @@ class Record:
 
     runs: list[tuple[str, bytes, float, float]] = field(default_factory=list)
     away: list[tuple[str, float, float]] = field(default_factory=list)
+
+
+def chance_of_at_least(wrong: int, draws: int, odds: float) -> float:
+    return sum(
+        math.comb(draws, count) * odds**count * (1 - odds) ** (draws - count) for count in range(wrong, draws + 1)
+    )
 
 
 def now_s() -> float:
@@ -217,6 +225,10 @@ def run_sweep(sweep: Sweep) -> Figures:
         pool = Pool(sweep.condition, honest, record, began_s)
         work_s = sweep.threshold * sum(int(given.split()[1]) for given in inputs)
         figures = measure(pool, states_of(world, long), states_of(world, short), work_s, wrong)
+        colluders = {world.computers[name].node_id for name in world.town.providers if name not in honest}
+        drawn = [one.slots[: one.drawn] for state in states_of(world, long) for one in state.rounds]
+        lost = sum(sum(slot.member in colluders for slot in slots) >= sweep.threshold for slots in drawn)
+        figures = figures._replace(rounds=len(drawn), lost_rounds=lost)
         found.append(figures._replace(draws=len(long), quoted_odds=quote.risk.worst_wrong_ppb / 10**9))
 
     with less_cpu_time(), scaled_limits():

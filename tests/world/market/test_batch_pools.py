@@ -2,21 +2,16 @@
 
 from __future__ import annotations
 
-from math import comb
 from statistics import median
 
 import pytest
 from tests.support.long_mode import FRESH, LARGE
-from tests.world.market.busy_pool import CONDITIONS, SHORT_JOBS, Sweep, run_sweep
+from tests.world.market.busy_pool import CONDITIONS, SHORT_JOBS, Sweep, chance_of_at_least, run_sweep
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(2_400)]
 
 SEEDS = (1, 2, 3, 4, 5) if LARGE else (1 + FRESH % 5,)
 UNSTEADY = [name for name in CONDITIONS if name != "steady"] if LARGE else ["colluders+desktops"]
-
-
-def chance_of_at_least(wrong, draws, odds):
-    return sum(comb(draws, count) * odds**count * (1 - odds) ** (draws - count) for count in range(wrong, draws + 1))
 
 
 def test_a_steady_pool_finishes_all_in_twice_the_ideal_time_and_serves_another_user():

@@ -4,19 +4,22 @@ from __future__ import annotations
 
 import pytest
 from tests.support.long_mode import FRESH, LARGE
-from tests.world.market.busy_pool import Sweep, run_sweep
+from tests.world.market.busy_pool import Sweep, chance_of_at_least, run_sweep
 
 pytestmark = pytest.mark.slow
 
 SEEDS = (1, 2, 3, 4, 5) if LARGE else (1 + FRESH % 5,)
+ODDS_OF_A_DRAW = 0.0454
+"""That all three colluders are among four members. Equal weights would give 1.8 %, but five honest machines are smaller
+than the median, and have 1/6, 1/3, 1/3, 3/8 and 5/6 of a colluder's weight."""
 
 
 @pytest.mark.timeout(2_400)  # a full CI run traces it, and gives it a lower priority than the tests with real nodes
 @pytest.mark.parametrize("seed", SEEDS)
-def test_colluders_win_at_most_one_job_in_twenty(seed):
-    """A fair draw gives them 1.8 %."""
+def test_colluders_win_only_the_votes_that_the_draw_gives_them(seed):
     figures = run_sweep(Sweep("colluders", jobs=200, seed=seed))
-    assert figures.wrong <= 10, figures
+    assert figures.wrong <= figures.lost_rounds, figures
+    assert chance_of_at_least(figures.lost_rounds, figures.rounds, ODDS_OF_A_DRAW) >= 0.01, figures
     assert figures.finished >= 60, "a pool that finishes nothing has no wrong results either"
 
 
