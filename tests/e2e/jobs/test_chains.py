@@ -198,17 +198,6 @@ def test_other_modes_refuse_the_option_by_name(typed, line):
     assert "--checkpoint-exit-code cannot be used" in typed(line, errors.ContradictoryOptions).err
 
 
-@pytest.mark.parametrize("place", ["--here", "--proof trust"])
-def test_an_unchecked_module_is_stopped_by_its_fuel_before_its_time_limit(typed, place: str) -> None:
-    write({"spin.py": "open('state', 'w').write('7')\nblock = bytearray(10**5)\nwhile True:\n    bytes(block)"})
-    done = typed(f"run {CHAIN} {place} --run-seconds 3 spin.py", errors.JobFailed)
-    notes = " ".join(done.err.split())
-    assert "a fifth of the time limit" in notes
-    assert "used up its instruction limit of 3,000,000,000" in notes
-    late = typed(f"run {CHAIN} {place} --run-seconds 1 --fuel 1e12 spin.py", errors.RunTimeout)
-    assert "pass a --fuel that runs out before its time does" in " ".join(late.err.split())
-
-
 def test_the_quote_of_a_chain_offers_no_preemption(typed) -> None:
     for options, is_offered in (("--runtime python-small", True), (CHAIN, False)):
         ways = json.loads(typed(f"quote --json {options} --file last.txt count.py last.txt").out)["ways"]

@@ -197,6 +197,7 @@ def test_receipts_of_container_shares_and_enclave_differ_only_where_they_must(tm
         "input_media",
         "engine",
         "limits",
+        "scratch_bytes",
         "timeouts",
         "price_max_micro",
         "proof",
