@@ -73,7 +73,7 @@ def test_every_test_runs_once_and_one_failure_fails_the_whole(tmp_path: Path) ->
     assert "too late" in done.stdout, "the report of the second run is shown"
     again = run(tmp_path, "--second-chance")
     assert again.returncode == 1
-    assert "does not list tests/e2e/jobs/test_kills.py::test_clock, tests/unit/test_sums.py::test_wrong" in again.stdout
+    assert "does not list tests/e2e/test_kills.py::test_clock, tests/unit/test_sums.py::test_wrong" in again.stdout
 
 
 def test_the_quick_tests_are_two_halves(tmp_path: Path) -> None:
