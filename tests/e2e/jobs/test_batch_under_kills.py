@@ -110,9 +110,25 @@ def has_open_escrow(network: Network) -> bool:
     return len(book.opened) > len(book.settlements)
 
 
-def is_member_of_running_job(network: Network, client: Quorate, name: str) -> bool:
-    views = (client.status(view.job) for view in client.list(state="running"))
-    return any(name in network.drawn(view) for view in views if view.round and not view.ended and not view.replied)
+def list_providers_at_work(network: Network, client: Quorate) -> list[str]:
+    views = [client.status(view.job) for view in client.list(state="running")]
+    unanswered = [view for view in views if view.round == 1 and not view.ended and not view.replied]
+    return sorted({name for view in unanswered for name in network.drawn(view)})
+
+
+def kill_two_providers_at_work(network: Network, client: Quorate, batch: Batch) -> None:
+    """Kill two providers that owe a result. All are paused during the check, so that none can reply meanwhile."""
+
+    def catch() -> list[str]:
+        assert batch.read_progress().waiting, "the batch has ended before a provider was seen at work"
+        for name in network.providers:
+            network.hold(name)
+        victims = list_providers_at_work(network, client)[:2]
+        for name in network.providers:
+            (network.kill if name in victims else network.release)(name)
+        return victims
+
+    assert len(until(catch, PATIENCE_S, 0.2)) == 2
 
 
 def test_a_batch_equals_a_plain_loop_although_its_terminal_feeder_node_and_providers_end(
@@ -136,8 +152,7 @@ def test_a_batch_equals_a_plain_loop_although_its_terminal_feeder_node_and_provi
         network.respawn("node")
 
         await_more_results(batch)
-        for name in network.providers[:2]:
-            kill_at_work(network, name, lambda name=name: is_member_of_running_job(network, client, name))
+        kill_two_providers_at_work(network, client, batch)
         assert batch.read_progress().waiting
         with dashboard(network.home) as pages:
             assert batch.id in pages.read("/jobs")
