@@ -123,7 +123,8 @@ def play(home: Path, narrator: Narrator, out: Path) -> FloodPlayed:
     key = prompt.quietly("audit key").strip()
     with _run_witnesses(prompt, f"http://{address}", key):
         case = _run_case(prompt)
-        _wait_for_approvals(prompt)
+        # A witness prints its approval only when it has the receipt, which can be after the payment.
+        _wait_for_witnesses(prompt, "approved ", APPROVALS)
         outputs = {name: _report_witness(prompt, name) for name in WITNESSES}
         paid_micro = _resend_event(prompt, case)
     narrator.step("The office exports the case")
@@ -184,8 +185,7 @@ def _run_witnesses(prompt: Prompt, url: str, key: str) -> Iterator[None]:
                     stderr=log,
                 )
             running.callback(_stop, child)
-        for name in WITNESSES:
-            _wait_for_line(prompt, name, ("cosigned ",))
+        _wait_for_witnesses(prompt, "cosigned ", len(WITNESSES))
         yield
 
 
@@ -202,34 +202,30 @@ def _log_path(prompt: Prompt, name: str) -> Path:
     return prompt.folder / f"{name}.txt"
 
 
-def _wait_for_line(prompt: Prompt, name: str, prefixes: tuple[str, ...]) -> list[str]:
-    """Wait until a line of the witness's output starts with one of `prefixes`, and return all its lines."""
+def _read_log(prompt: Prompt, name: str) -> list[str]:
+    return _log_path(prompt, name).read_text().splitlines() or ["nothing"]
+
+
+def _wait_for_witnesses(prompt: Prompt, prefix: str, count: int) -> None:
+    """Wait until `count` witnesses have printed a line that starts with `prefix`."""
     deadline = time.monotonic() + COMMAND_S_MAX
     while True:
-        lines = _log_path(prompt, name).read_text().splitlines() or ["nothing"]
-        if any(line.startswith(prefixes) for line in lines):
-            return lines
-        if time.monotonic() > deadline or lines[-1].startswith("quorate: error"):
-            raise errors.WorldError(
-                f"the witness {name} failed or timed out; its last line was: {lines[-1]}",
-                field="demo",
-                fix="report this as a bug",
-            )
-        time.sleep(PAUSE_S)
-
-
-def _wait_for_approvals(prompt: Prompt) -> None:
-    """A witness prints its approval only when it has the receipt, which can be after the payment."""
-    deadline = time.monotonic() + COMMAND_S_MAX
-    while sum("\napproved " in _log_path(prompt, name).read_text() for name in WITNESSES) < APPROVALS:
-        if time.monotonic() > deadline:
-            message = "the farmers were paid, but too few witnesses have reported their approval"
-            raise errors.WorldError(message, field="demo", fix="report this as a bug")
+        logs = {name: _read_log(prompt, name) for name in WITNESSES}
+        late = {name: lines[-1] for name, lines in logs.items() if not any(one.startswith(prefix) for one in lines)}
+        if len(WITNESSES) - len(late) >= count:
+            return
+        for name, last_line in late.items():
+            if last_line.startswith("quorate: error") or time.monotonic() > deadline:
+                raise errors.WorldError(
+                    f"the witness {name} failed or timed out; its last line was: {last_line}",
+                    field="demo",
+                    fix="report this as a bug",
+                )
         time.sleep(PAUSE_S)
 
 
 def _report_witness(prompt: Prompt, name: str) -> list[str]:
-    lines = _wait_for_line(prompt, name, ("cosigned ",))
+    lines = _read_log(prompt, name)
     summary = next((line for line in lines if line.startswith("approved ")), "was not needed: two had agreed first")
     prompt.narrator.line(f"{name:<14} {summary}")
     return lines
