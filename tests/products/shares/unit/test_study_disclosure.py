@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from tests.support.shares.studies import expect_like, explain, list_owned_columns, propose_study, run_split, run_study
 
 import quorate.shares as qs
-from quorate.errors import BadPlan, InvalidField, RevealingPlan
+from quorate.errors import BadPlan, InvalidField, RevealingPlan, WrongArguments
 from quorate.model.job_parts.mpc_plan import PlanInput
 from quorate.model.proposal_files import ProposedColumn
 from quorate.model.shares.study_outline import OutlineStep, StudyOutline
@@ -171,6 +171,16 @@ def test_the_explanation_of_a_model_names_only_the_options_that_it_uses(options,
         return qs.glm(qs.concat([a, b]), "falls", ["age"], family="poisson", **options)
 
     assert f"a Poisson regression {phrase}" in "\n".join(explain(propose_study(study, [own] * 2)).results)
+
+
+def test_a_study_of_one_owner_is_refused_with_the_way_to_run_it_alone():
+    with pytest.raises(WrongArguments, match=r"at least two owners.*study\.run"):
+        propose_study(lambda a: a["age"].mean(), [qs.expect(50, {"age": (0, 110)})])
+
+
+def test_a_study_is_refused_with_the_name_of_the_owner_whose_table_it_does_not_use():
+    with pytest.raises(WrongArguments, match="no result depends on that of b"):
+        propose_study(lambda a, b, c: qs.concat([a, c])["age"].mean(), [qs.expect(50, {"age": (0, 110)})] * 3)
 
 
 def test_the_explanation_names_the_owners_of_a_stacked_column_with_missing_cells():
