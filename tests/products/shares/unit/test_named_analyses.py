@@ -284,6 +284,19 @@ def test_a_curve_is_suppressed_until_five_rows_have_entered():
     assert list(run_split(analysis, table).isna()) == [True, False, False]
 
 
+@pytest.mark.parametrize(("early", "is_shown"), [(1, False), (4, False), (5, True)])
+def test_an_event_among_few_early_entries_hides_the_rest_of_the_curve(early, is_shown):
+    times = [*[3, 3, 30, 30, 30][:early], *range(21, 46)]
+    table = pd.DataFrame({"entered": [0] * early + [10] * 25, "time": times, "event": 1})
+    found = run_split(lambda t: qs.kaplan_meier(t, "time", "event", at=[20], entry="entered"), table)["survival"][20]
+    assert found == pytest.approx(3 / 5) if is_shown else np.isnan(found)
+
+
+def test_a_curve_is_suppressed_after_the_end_of_the_declared_range():
+    table = pd.DataFrame({"time": [*range(1, 11), *[52] * 20], "event": [1] * 10 + [0] * 20})
+    assert np.isnan(run_split(lambda t: qs.kaplan_meier(t, "time", "event", at=[520]), table)["survival"][520])
+
+
 def test_a_curve_is_shown_on_the_day_on_which_all_remaining_rows_are_censored():
     table = pd.DataFrame({"time": [*range(1, 11), *[52] * 20], "event": [1] * 10 + [0] * 20})
     assert run_split(lambda t: qs.kaplan_meier(t, "time", "event", at=[52]), table)["survival"][52] == pytest.approx(

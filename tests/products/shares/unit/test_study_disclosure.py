@@ -115,6 +115,32 @@ def test_what_picks_rows_is_declined(attempt, words):
         run_split(attempt, PEOPLE, "numpy")
 
 
+@pytest.mark.parametrize("scores", [{"a": 0, "b": 1, "c": 2}, {"a": 1, "b": 1000, "c": 2}])
+def test_the_values_of_a_map_are_counted_within_the_filter(scores):
+    table = PEOPLE.assign(site=["a"] * 30 + ["b"] * 15 + ["c"] * 15)
+
+    def analysis(t):
+        return [(rows["site"].map(scores) * rows["pay"]).sum() for rows in (t[t["early"] == 1], t[t["odd"] == 1])]
+
+    with_one_row_of_b, with_many = run_split(analysis, table)
+    assert math.isnan(with_one_row_of_b)
+    assert with_many == analysis(table)[1]
+
+
+@pytest.mark.parametrize(("size", "is_shown"), [(1, False), (4, False), (5, True)])
+@pytest.mark.parametrize("covariates", [["site"], ["odd", "is_b", "is_c"], ["class"]])
+def test_the_reference_category_of_a_regression_needs_enough_rows(covariates, size, is_shown):
+    table = PEOPLE.assign(site=["a"] * size + ["b"] * (30 - size) + ["c"] * 29 + [None])
+    table["pay"] = table["pay"].where(table["site"].notna())
+
+    def analysis(t):
+        t = t.assign(is_b=(t["site"] == "b").astype(int), is_c=(t["site"] == "c") * 1)
+        t["class"] = qs.cut(t["id"], [0, size, 30, 60], right=False)
+        return qs.glm(t, "pay", covariates)["coef"]
+
+    assert set(run_split(analysis, table).notna()) == {is_shown}
+
+
 def test_a_repeated_key_cannot_make_one_person_count_five_times():
     own = pd.DataFrame({"id": [7] * 5 + [100, 101, 102]})
     proposed = propose_study(lambda a, b: a.merge(b, on="id")["pay"].sum(), [expect_like(own), expect_like(PEOPLE)])

@@ -273,7 +273,7 @@ def kaplan_meier(
         counts = [1] * len(groups.labels) if data.tracing.study_rows else groups.masks.sum(0)
         sizes = record_step("groups", counts, groups.labels, groups.names, None, None)
     earliest = min(x.gate.low for x in (clock, *starts))
-    limits = [min(max(math.floor(one / clock.unit), earliest - 1), clock.gate.high) for one in times]
+    limits = [min(max(math.floor(one / clock.unit), earliest - 1), clock.gate.high + 1) for one in times]
     found = call_routine("kaplan_meier", [masks, clock, data.read_counts(event, 1, "0 and 1"), *starts], limits)
     return record_step("survival table", data.open(found[:3]), list(at), sizes, level, gap=True)
 

@@ -279,7 +279,8 @@ class SecretSeries(WithoutRows):
         covers_all = bool(self.cells.categories) and numbers.keys() >= set(self.cells.categories)
         presence = self.cells.presence if covers_all else self.isin(list(numbers)).cells.values
         low, high = np.min([*numbers.values()]), np.max([*numbers.values()])
-        return self._with(np.clip(np.stack(values, 1).sum(1), low, high), presence)
+        # A later filter can follow the conditions through +, but not through a sum over stacked columns.
+        return self._with(np.clip(sum(values[1:], values[0]), low, high), presence)
 
     @checks_options
     def rank(self) -> SecretSeries:

@@ -88,7 +88,7 @@ def _describe_results(outputs: Sequence[_Value], columns: Sequence[OwnedColumn])
             numbers_per_row[table] += one.x.gate.size / sum(rows[other] for other in one.layout.summed)  # type: ignore[assignment]
     require(len(results) <= RESULTS_MAX, "the plan has too many results to be explained", "return fewer summaries")
     message = f"the plan opens {results.total():,} numbers, which could be solved for the rows"
-    fix = "return fewer, or use more rows; each integer of a range is a group, so declare rare values as categories"
+    fix = f"return at most one for every {ROWS_PER_NUMBER} rows; in `groupby`, each integer of a range is a group"
     require(max(numbers_per_row.values(), default=0) * ROWS_PER_NUMBER <= 1, message, fix)
     return dict(results)
 

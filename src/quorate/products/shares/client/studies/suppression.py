@@ -7,6 +7,7 @@ or for enough. Otherwise `1 + x * (id == 7)` would count as a sum over all rows.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple, TypeAlias
 
@@ -14,7 +15,7 @@ from quorate.model.shares.study_outline import OutlineStep
 from quorate.products.shares.client.studies.layouts import Layout
 from quorate.products.shares.client.studies.operations import ELEMENTWISE, MODEL_OPERANDS, MOVES, SUMS, require
 from quorate.products.shares.client.tracing.routines.fixed import Fixed, concatenate, stack_columns
-from quorate.products.shares.client.tracing.routines.survival import keep_observed
+from quorate.products.shares.client.tracing.routines.survival import count_sparse_events, keep_observed
 
 ROWS_PER_COEFFICIENT = 3
 """With fewer rows, a model's coefficients come close to describing single ones."""
@@ -93,6 +94,8 @@ class Suppression:
 
     def __init__(self, min_rows: int) -> None:
         self._min_rows = min_rows
+        self._sources: dict[Fixed, Fixed] = {}
+        """For each value that is a function of one column, that column."""
 
     def guard(
         self, step: OutlineStep, given: Sequence[Guarded], results: Sequence[Fixed], layout: Layout
@@ -100,6 +103,7 @@ class Suppression:
         """Return the guards of a step's results, of which the last has this `layout`."""
         name, x = step.operation, results[0]
         if name in ELEMENTWISE:
+            self._record_source(x, given)
             guard = self._combine(name, given, x, layout)
         elif name in MOVES:
             guard = _move(step, given[0].guard, [one.x for one in given[1:]])
@@ -113,9 +117,15 @@ class Suppression:
         elif name == "groups":
             guard = Guard(doubts=_collapse(_collect_doubts(given)))
         else:
-            return self._summarize(name, given, results)
+            return self._summarize(step, given, results)
         is_about_gaps = all(_is_about_gaps(one) or not one.x.gate.secret for one in given)
         return [guard_rows(x, layout, guard, is_chosen=not is_about_gaps)]
+
+    def _record_source(self, x: Fixed, given: Sequence[Guarded]) -> None:
+        secrets = [one.x for one in given if one.x.gate.secret and not _is_about_gaps(one)]
+        sources = {self._sources.get(secret, secret) for secret in secrets}
+        if len(sources) == 1:
+            self._sources[x] = sources.pop()
 
     def _doubt(self, count: Fixed, least: int = 0) -> Iterator[Fixed]:
         least = max(least, self._min_rows)
@@ -225,25 +235,39 @@ class Suppression:
             matrix = stack_columns(supports)
             yield self._is_few((matrix * keep.as_column()).transpose() @ matrix)
 
+    def _check_references(self, keep: Fixed, covariates: Sequence[Guarded]) -> Iterator[Fixed]:
+        """The intercept describes the rows in which all indicators of a column are 0, which are its reference."""
+        by_column: dict[Fixed, list[Fixed]] = {}
+        for x, _, guard in covariates:
+            if guard.support and guard.support.holds == x:
+                by_column.setdefault(self._sources.get(x, x), []).append(x)
+        for indicators in by_column.values():
+            if indicators[1:]:
+                yield self._is_few(math.prod((1 - x for x in indicators), start=keep).sum())
+
     def _is_few(self, count: Fixed) -> Fixed:
         """Return whether a count is below the minimum, but not 0."""
         return count.less(self._min_rows) * count.constant(0).less(count)
 
-    def _summarize(self, name: str, given: Sequence[Guarded], results: Sequence[Fixed]) -> list[Guard]:
+    def _summarize(self, step: OutlineStep, given: Sequence[Guarded], results: Sequence[Fixed]) -> list[Guard]:
         """Guard a routine whose first operand is a mask, or a matrix of them. Its doubts are by group."""
-        masks = given[0].x
+        name, masks = step.operation, given[0].x
         covariates = given[len(MODEL_OPERANDS[name]) :] if name in MODEL_OPERANDS else ()
         coefficients = len(covariates)
         if name in ("logistic", "poisson"):
             coefficients += 1  # the intercept
             if (weights := given[2].x).gate.low < 1:
                 masks *= weights.constant(0).less(weights)
+        doubts = []
         if name == "kaplan_meier" and given[3:]:
-            masks = keep_observed(masks, given[1].x, given[3].x)
+            time, event, entry = (one.x for one in given[1:4])
+            masks = keep_observed(masks, time, entry)
+            # With late entries a risk set can grow, and an early event among few rows is a factor of all later values.
+            doubts.append(count_sparse_events(masks, time, event, entry, step.attributes, self._min_rows))
         least = ROWS_PER_COEFFICIENT * coefficients
         message = f"a regression with {coefficients} coefficients needs {least} rows, so it would always be suppressed"
         require(masks.shape[0] >= least, message, "use fewer covariates, or more rows")
-        doubts = [*self._doubt(masks.sum(), least)]
+        doubts += self._doubt(masks.sum(), least)
         # Strata may be small, as with matched pairs. The events that remain informative are counted instead.
         for one in [*given[1:3], *covariates] if name == "cox" else given[1:]:
             conditions = one.guard.all_conditions if one.x.gate.low < one.x.gate.high else ()
@@ -253,6 +277,7 @@ class Suppression:
             doubts += self._check(masks, aligned, Fixed.sum)
         inherited = _collapse(_collect_doubts(given))
         doubts += self._check_overlaps(masks, covariates)
+        doubts += self._check_references(masks, covariates)
         if name in ("kaplan_meier", "cox"):
             doubts += self._doubt(results[-1])
         if name not in ("quantiles", "kaplan_meier"):

@@ -16,12 +16,24 @@ def keep_observed(masks: Fixed, time: Fixed, entry: Fixed) -> Fixed:
     return masks * entry.less(time).as_column()
 
 
-def _count_at_risk(masks: Fixed, time: Fixed, event: Fixed, entry: Fixed | None) -> Fixed:
-    """Count for each event the rows that are still there, less those that enter at its time or later."""
+def _count_at_risk(masks: Fixed, time: Fixed, event: Fixed, entry: Fixed | None, *, with_ties: bool = False) -> Fixed:
+    """Count for each event the rows that are still there, less those that enter at its time or later. Unless
+    `with_ties` is set, the tied events that were taken before it are left out."""
     if entry is None:
-        return order_by_time(time, event).sum(masks).partial.dot(masks)
-    order = order_by_time(concatenate([time, entry]), concatenate([event, event * 0]))
-    return order.sum(concatenate([masks, -masks])).partial.rows(0, time.gate.size).dot(masks)
+        sums = order_by_time(time, event).sum(masks)
+    else:
+        order = order_by_time(concatenate([time, entry]), concatenate([event, event * 0]))
+        sums = order.sum(concatenate([masks, -masks]))
+    return (sums.inclusive if with_ties else sums.partial).rows(0, time.gate.size).dot(masks)
+
+
+def count_sparse_events(
+    masks: Fixed, time: Fixed, event: Fixed, entry: Fixed, times: Sequence[int], min_rows: int
+) -> Fixed:
+    """Count the events up to each time, by group, at which fewer than `min_rows` of the observed rows were at risk."""
+    is_sparse = _count_at_risk(masks, time, event, entry, with_ties=True).less(min_rows)
+    is_until = 1 - time.constant([[one] for one in times]).less(time)
+    return is_until @ (masks * event.as_column() * is_sparse.as_column())
 
 
 def estimate_survival(
