@@ -25,6 +25,8 @@ from quorate.products.shares.client.tracing.routines.nonlinear import (
 )
 from quorate.products.shares.client.tracing.routines.sorted_rows import LaterRows
 
+_MEAN_POINT = 28
+"""A fitted mean is multiplied by its weight, and so is its rounding error, which matters for rare events."""
 _COX_SCORE_MAX = 8
 _RISK_MIN = Fraction(1, 256)
 _HAZARD_MAX = 256
@@ -73,8 +75,8 @@ def fit_logistic(keep: Fixed, outcome: Outcome, columns: Sequence[Fixed], iterat
     design = concatenate([keep.as_column(), covariates.matrix], 1)
 
     def differentiate(score: Fixed) -> RowTerms:
-        fitted = sigmoid(score).round(24)
-        return outcome.weigh(fitted, (fitted * (1 - fitted)).round(24), Limits())
+        fitted = sigmoid(score).round(_MEAN_POINT)
+        return outcome.weigh(fitted, (fitted * (1 - fitted)).round(_MEAN_POINT), Limits())
 
     # From 0, the steps do not overshoot, but each gains only about 1. So only a rare outcome starts elsewhere.
     log_odds = _log_of_total(outcome.totals, keep) - _log_of_total(outcome.weights - outcome.totals, keep)
@@ -93,7 +95,7 @@ def fit_poisson(keep: Fixed, outcome: Outcome, offset: Fixed, columns: Sequence[
     def differentiate(score: Fixed) -> RowTerms:
         limits = Limits()
         score = (score + (offset * keep).as_column()).at_least(-EXP_ARGUMENT_MAX)
-        fitted = exp(limits.clamp(score, -EXP_ARGUMENT_MAX, score_max)).round(22)
+        fitted = exp(limits.clamp(score, -EXP_ARGUMENT_MAX, score_max)).round(_MEAN_POINT)
         return outcome.weigh(fitted, fitted, limits)
 
     mean_offset = divide((offset * keep).sum(), keep.sum().at_least(1)).round(newton.COEFFICIENT_POINT)
