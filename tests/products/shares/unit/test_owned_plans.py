@@ -151,10 +151,26 @@ def test_a_plan_that_opens_values_or_only_looks_like_an_average_is_refused(tmp_p
             0,
             "has special characters",
         ),
+        (
+            plain._replace(columns=plain.columns | {"a": [ProposedColumn("x", 0, ("a", "b\nresult: none"))]}),
+            0,
+            r"the name 'b\\nresult: none' in the proposal",
+        ),
         (noisy._replace(plan=average.plan), 0, "too narrow for the proposed noise"),
     ):
         with pytest.raises(BadProposal, match=said):
             read(tmp_path, proposed, least)
+
+
+def test_categories_may_have_punctuation_and_are_then_shown_in_quotes(tmp_path: Path) -> None:
+    pytest.importorskip("pandas", reason="needs the packages of guests")
+    ages = qs.expect(40, {"age": ["<18", "18-64", "65+ (retired), or ill"]})
+
+    def study(a=ages, b=ages):
+        return qs.concat([a, b])["age"].value_counts()
+
+    lines = read(tmp_path, study_of(qs.program(study, style="pandas")))
+    assert "('<18', 18-64, '65+ (retired), or ill')" in lines["you give"]
 
 
 def test_epsilon() -> None:

@@ -27,7 +27,8 @@ ID_DIGITS = 32
 ROUNDS_TO_INTEGERS = " "
 """Ends the name of a column for which a study declares 0 decimal places, so that owners round it; an undeclared one is
 never rounded. Earlier releases would reject a new field in a proposal, but they ignore this space in a name."""
-_PLAIN = re.compile(r"\w[\w .%/-]{0,47}")
+_NAME_LENGTH_MAX = 48
+_PLAIN = re.compile(rf"\w[\w .%/-]{{0,{_NAME_LENGTH_MAX - 1}}}")
 
 
 @dataclass(frozen=True)
@@ -55,11 +56,8 @@ class ProposedWork:
         _require(len(numbers) == len(self.sheet.columns), "the proposal does not name every column")
         proposed = dict(zip(numbers, self.sheet.columns, strict=True))
         titles = {at: one.name.removesuffix(ROUNDS_TO_INTEGERS) for at, one in proposed.items()}
-        names = (text for at, one in proposed.items() for text in (titles[at], *one.categories))
-        _require(
-            all(map(_PLAIN.fullmatch, (*names, self.sheet.key or "none"))),
-            "a column or category name in the proposal is too long or has special characters",
-        )
+        categories = [text for one in proposed.values() for text in one.categories]
+        _require_readable([*titles.values(), self.sheet.key or "none"], categories)
         self.columns = {
             at: Column(titles[at], None, one.places, plan.inputs[at].low, plan.inputs[at].high, one.categories)
             for at, one in proposed.items()
@@ -209,7 +207,8 @@ class ProposedWork:
         if self.roles[at] == "presence":
             return f"{column.name}: which cells are missing"
         if column.categories:
-            return f"{column} ({', '.join(column.categories)})"
+            texts = (text if _PLAIN.fullmatch(text) else repr(text) for text in column.categories)
+            return f"{column} ({', '.join(texts)})"
         return f"{column}, rounded to integers" if column in self.rounded_to_integers else str(column)
 
     def _average(self) -> str:
@@ -282,6 +281,21 @@ def require_min_rows(min_rows: int) -> int:
         message = f"{min_rows} is not a possible minimum number of rows"
         raise InvalidField(message, field="min-rows", limit=limit, fix="pass an integer within the limit")
     return min_rows
+
+
+def _require_readable(columns: list[str], categories: list[str]) -> None:
+    """Refuse text that could pass for a part of the summary. Categories are shown in quotes, so they may have more."""
+    problems = [(name, "letters, digits, spaces and . % / -") for name in columns if not _PLAIN.fullmatch(name)]
+    problems += [
+        (text, "printable characters")
+        for text in categories
+        if not (text.isprintable() and 0 < len(text) <= _NAME_LENGTH_MAX)
+    ]
+    if problems:
+        name, allowed = problems[0]
+        message = f"the name {name[:_NAME_LENGTH_MAX]!r} in the proposal is too long or has special characters"
+        fix = f"the proposer must rename it, with 1 to {_NAME_LENGTH_MAX} {allowed}"
+        raise BadProposal(message, field="proposal", fix=fix)
 
 
 def _require(holds: bool, reason: str) -> None:
