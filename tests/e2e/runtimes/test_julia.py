@@ -29,7 +29,9 @@ def test_a_julia_script_is_published_and_rerun(capfd, monkeypatch, tmp_path):
         assert (made.code, made.out) == (0, '3.0 ["-n", "3"]\n'), made
         assert "does not read Project.toml" in made.err
         assert zipfile.ZipFile("study.zip").read("in/tools.jl") == b"double(x) = 2x"
-        assert cli("rerun", "study.zip", "--from", ".").out == "same     output and 1 file\n"
+        verdict, warning = cli("rerun", "study.zip", "--from", ".").out.splitlines()
+        assert verdict == "same     output and 1 file"
+        assert warning.startswith("warning  the last digits of numbers may differ"), "draw.txt has all digits"
         assert "is code" in cli("run", "model.jl", "--withhold", "model.jl", "--bundle", "other.zip").err
 
 
