@@ -29,7 +29,7 @@ PYTHON = """#!/bin/sh
 case "$2" in
 --commit) printf 'always.py\\ndrawn.py\\n' ;;
 --shards) mkdir "$3"; for n in $(seq 0 16); do echo "shard_$n.py" >"$3/$n"; done ;;
---changed) ;;
+--changed | pip) ;;
 tests.*) echo "$2" >>scripts.txt ;;
 *) echo "$1" >>scripts.txt ;;
 esac
