@@ -26,6 +26,7 @@ from tests.support.transport.meshes import (
 from quorate.adapters.transport.limits import BLOB_RANGE_BYTES_MAX, MESSAGE_BYTES_MAX
 from quorate.errors import InvalidField, TooLarge, WorldError
 from quorate.model.units import Digest, Millis, NodeId
+from quorate.node.peers.discovery import ANSWER_WAIT_MS
 from quorate.ports import Transport
 
 pytestmark = [pytest.mark.slow, pytest.mark.processes]
@@ -361,12 +362,13 @@ async def test_a_question_reaches_those_who_answer_its_pattern(stage: Stage) -> 
     late.answer({"a1/b/d/f": b"two"})
 
     async def answers(pattern: str, expected: set[tuple[NodeId, bytes]]) -> None:
-        """The mesh takes a moment to learn who answers what."""
+        """Ask as a node does, and repeatedly: the mesh takes a moment to learn who answers what, and a question is
+        lost if its session is opened again."""
         heard: set[tuple[NodeId, bytes]] | None = None
         async with asyncio.timeout(PATIENCE / 1000):
             while heard != expected:
                 heard = found = set()
-                await asker.ask(pattern, lambda *reply, found=found: found.add(reply), PATIENCE)  # type: ignore[misc]
+                await asker.ask(pattern, lambda *reply, found=found: found.add(reply), ANSWER_WAIT_MS)  # type: ignore[misc]
                 await asyncio.sleep(0.01)
 
     await answers("a1/*/*/*", {(node(1), b"one"), (node(2), b"two")})
