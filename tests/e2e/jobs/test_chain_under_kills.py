@@ -11,7 +11,7 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from tests.e2e.jobs.test_batch_under_kills import has_open_escrow, is_member_of_running_job, kill_at_work
+from tests.e2e.jobs.test_batch_under_kills import has_open_escrow, kill_at_work
 from tests.e2e.jobs.test_batches import kill_feeder
 from tests.support.commands import quorate
 from tests.support.long_mode import FRESH
@@ -19,6 +19,7 @@ from tests.support.networks.network import QUICK_REFUNDS, Network, running, unti
 from tests.support.programs.runtimes import runtimes_visible
 from tests.support.programs.scripts import write
 
+from quorate import Quorate
 from quorate.api.error_codes import INVALID, UNAUTHENTICATED
 from quorate.client.batches.records import Batch, list_batches
 
@@ -50,6 +51,11 @@ sys.exit(85 if step < 10 else 0)
 def network() -> Iterator[Network]:
     with runtimes_visible("python-small"), running(5, windows=QUICK_REFUNDS) as started:
         yield started
+
+
+def is_member_of_running_job(network: Network, client: Quorate, name: str) -> bool:
+    views = (client.status(view.job) for view in client.list(state="running"))
+    return any(name in network.drawn(view) for view in views if view.round and not view.ended and not view.replied)
 
 
 def kill_on_schedule(network: Network, batches: Sequence[Batch], seed: int) -> Iterator[str]:
