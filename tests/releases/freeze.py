@@ -36,8 +36,9 @@ PARTS = (
     *("environment", "studies"),
 )
 """The modules of `makers/`. The slowest begin first."""
-LEVELS = dict.fromkeys(PARTS, "dev") | {"studies": "guests"}
-"""The level of `scripts/setup` for each part. Studies need pandas, and the other parts must not depend on it."""
+LEVELS = dict.fromkeys(PARTS, "dev") | {"studies": "guests", "surface": "guests"}
+"""The level of `scripts/setup` for each part. Studies need pandas, and some public names need onnx. The other parts
+must not depend on them."""
 PARTS_AT_ONCE = 3
 TEMPORARY = Path("/var/tmp")
 """Specimens name the checkout, so it must not be below TMPDIR, which can have the user's name."""
