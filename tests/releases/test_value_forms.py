@@ -35,9 +35,10 @@ def in_protocol(protocol: int, described: dict[str, Any]) -> dict[str, Any]:
 def test_no_field_was_removed_or_retyped_and_none_added_without_its_protocol(release: str, protocol: int) -> None:
     """A wider bound or a further word counts too: a ledger would take what it has refused in an old block."""
     released = json.loads(lzma.decompress((Path(__file__).parent / release / "values.json.xz").read_bytes()))
-    today = whole_description(value_types())["types"]
-    operation = today["PlanStep"]["fields"]["operation"]
-    operation["words"] = [word for word in operation["words"] if word not in STUDY_OPERATIONS]
+    today = json.loads(json.dumps(whole_description(value_types())["types"]))  # a frozen file has no tuples
+    if protocol < 14:
+        operation = today["PlanStep"]["fields"]["operation"]
+        operation["words"] = [word for word in operation["words"] if word not in STUDY_OPERATIONS]
     changed = [
         name for name, was in released.items() if in_protocol(protocol, today[name]) != in_protocol(protocol, was)
     ]
