@@ -6,7 +6,6 @@ sent. If the estimate misses a value, the job detects the read and stops.
 
 from __future__ import annotations
 
-import dis
 import inspect
 import re
 from collections.abc import Callable, Iterable
@@ -16,12 +15,13 @@ from types import CodeType, FunctionType
 from typing import Any
 
 from quorate.client.functions.caller_state.container_writes import Flow, Write, find_writes
+from quorate.client.functions.caller_state.instructions import UNKNOWN, Instruction, list_instructions
 from quorate.client.functions.caller_state.object_graph import ATOMS, Node, Step, is_own_file
 
-_LOADS = ("LOAD_GLOBAL", "LOAD_NAME", "LOAD_FAST", "LOAD_DEREF", "LOAD_ATTR", "LOAD_METHOD", "STORE_FAST_LOAD_FAST")
-_DOTS = ("LOAD_ATTR", "LOAD_METHOD", "STORE_ATTR", "DELETE_ATTR")
+_LOADS = ("LOAD_GLOBAL", "LOAD_NAME", "LOAD_FAST", "LOAD_DEREF", "LOAD_ATTR")
+_DOTS = ("LOAD_ATTR", "STORE_ATTR", "DELETE_ATTR")
 _SUBSCRIPTS = ("BINARY_SUBSCR", "BINARY_OP", "STORE_SUBSCR", "DELETE_SUBSCR")
-_AFTER_A_WHOLE_TEXT = ("PRECALL", "CALL", "LOAD_CONST", "LOAD_SMALL_INT")
+_AFTER_A_WHOLE_TEXT = ("CALL", "LOAD_CONST")
 """After any other instruction, a string argument may be only the start of a computed name."""
 
 
@@ -62,7 +62,7 @@ def usage_of(code: CodeType, last_offset: int | None = None, unused: CodeType | 
     """
     usage = Usage()
     is_function = bool(code.co_flags & inspect.CO_OPTIMIZED)
-    steps = [step for step in dis.get_instructions(code) if step.opname != "EXTENDED_ARG"]
+    steps = list_instructions(code)
     if last_offset is not None:
         loops = [step.offset for step in steps if "BACKWARD" in step.opname and step.argval <= last_offset]
         # Exception handlers come last and also jump backwards. Line numbers distinguish them from loops.
@@ -75,7 +75,7 @@ def usage_of(code: CodeType, last_offset: int | None = None, unused: CodeType | 
             is_definition = step.argval.co_flags & inspect.CO_OPTIMIZED and step.argval.co_name.isidentifier()
             if (is_function or not is_definition) and step.argval != unused:
                 usage.add(usage_of(step.argval))
-        elif step.opname.startswith(_LOADS):
+        elif step.opname in _LOADS:
             _note_load(usage, code, steps[max(0, place - 1)], steps[place : place + 4])
         elif step.opname == "LOAD_CONST" and steps[min(place + 1, len(steps) - 1)].opname == "IMPORT_NAME":
             usage.imported.update(step.argval or ())
@@ -93,6 +93,8 @@ def usage_of(code: CodeType, last_offset: int | None = None, unused: CodeType | 
             _note_store(usage, code, steps[place - 1], step)
         elif step.opname == "STORE_DEREF" and step.argval in code.co_freevars:
             usage.stored.add(step.argval)
+        elif step.opname == UNKNOWN:
+            usage.stored.update(step.argval)
     return usage
 
 
@@ -106,16 +108,15 @@ def whole_usage_of(code: CodeType) -> Usage:
     return usage
 
 
-def _line(step: dis.Instruction) -> int:
-    return (step.positions and step.positions.lineno) or 0
+def _line(step: Instruction) -> int:
+    return step.start[0]
 
 
-def _note_load(usage: Usage, code: CodeType, before: dis.Instruction, steps: list[dis.Instruction]) -> None:
+def _note_load(usage: Usage, code: CodeType, before: Instruction, steps: list[Instruction]) -> None:
     step, after, second, third = [*steps, *steps[-1:] * 3][:4]
-    *others, name = step.argval if isinstance(step.argval, tuple) else (step.argval,)
+    name = step.argval
     if "FAST" not in step.opname:
         usage.names.add(name)
-    usage.bare.update(others)
     has_key = after.opname == "LOAD_CONST" and isinstance(after.argval, str)
     if second.opname == "STORE_SUBSCR" or (after.opname in _DOTS and after.argval in ("setdefault", "update")):
         is_given = "FAST" in before.opname and before.argval in code.co_varnames[: code.co_argcount]
@@ -132,7 +133,7 @@ def _note_load(usage: Usage, code: CodeType, before: dis.Instruction, steps: lis
         usage.dotted.add(name)
 
 
-def _note_store(usage: Usage, code: CodeType, before: dis.Instruction, step: dis.Instruction) -> None:
+def _note_store(usage: Usage, code: CodeType, before: Instruction, step: Instruction) -> None:
     if before.argval == "self" and code.co_name in ("__init__", "__post_init__"):
         return  # the constructor only initializes a new object
     usage.stored.add(step.argval)
