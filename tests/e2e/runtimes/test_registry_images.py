@@ -6,6 +6,7 @@ import json
 import os
 import random
 import shutil
+import subprocess
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -124,6 +125,29 @@ def test_the_processor_is_chosen_from_an_index_and_named(
         draft(f"{proxy.host}/multi:1", readers="")
 
 
+def test_an_entry_without_a_platform_is_taken_unless_another_fits(public: Registry, proxy: Proxy) -> None:
+    def put_index(*listed: dict[str, object]) -> None:
+        public.put_manifest("bare", "1", INDEX, json.dumps({"schemaVersion": 2, "manifests": listed}).encode())
+
+    bare = public.push("bare", "part", make_image("bare"))
+    named = public.push("bare", "part", make_image("named"))
+    put_index(named | {"platform": {"os": "linux", "architecture": "s390x"}}, bare)
+    assert draft(f"{proxy.host}/bare:1").request.arguments == ["bare"]
+    put_index(bare, named | {"platform": {"os": "linux", "architecture": "amd64"}})
+    assert draft(f"{proxy.host}/bare:1").request.arguments == ["named"]
+    put_index(public.push("bare", "part", make_image("other", architecture="s390x")))
+    with pytest.raises(InvalidField, match="linux/s390x"):
+        draft(f"{proxy.host}/bare:1")
+
+
+def test_an_archive_of_an_index_without_a_platform_is_read(public: Registry, proxy: Proxy) -> None:
+    index = {"schemaVersion": 2, "manifests": [public.push("bare", "part", make_image("bare"))]}
+    public.put_manifest("bare", "1", INDEX, json.dumps(index).encode())
+    copy = ["skopeo", "copy", "--all", f"docker://{proxy.host}/bare:1", "oci-archive:bare.tar"]
+    subprocess.run(copy, check=True, capture_output=True)
+    assert draft("bare.tar").request.arguments == ["bare"]
+
+
 def test_an_image_that_needs_a_login_is_sent_only_with_consent(private: Registry, tmp_path: Path) -> None:
     name = f"{private.host}/tool:1"
     with pytest.raises(PolicyRefused, match=r"denies access.*skopeo login"):
@@ -158,13 +182,56 @@ def test_a_credential_helper_is_used_and_never_quoted(
         draft(f"{private.host}/tool:1")
 
 
+@pytest.mark.parametrize(
+    "place", [".docker/config.json", ".dockercfg", ".config/containers/auth.json", "xdg/containers/auth.json", "helper"]
+)
 def test_the_login_for_a_mirror_needs_consent_too(
-    private: Registry, proxy: Proxy, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    private: Registry, proxy: Proxy, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, place: str
 ) -> None:
-    write_docker_config(tmp_path, auths={private.host: {"auth": LOGIN}})
     rule = f'[[registry]]\nprefix = "{proxy.host}"\nlocation = "{private.host}"\ninsecure = true\n'
-    use_own_settings(monkeypatch, tmp_path).write_text(rule)
+    settings = use_own_settings(monkeypatch, tmp_path)
+    settings.write_text("")
+    drop_in = settings.with_name("registries.conf.d") / "mirror.conf"
+    drop_in.parent.mkdir()
+    drop_in.write_text(rule)
+    logins = {private.host: {"auth": LOGIN}}
+    if place == "helper":
+        drop_in.write_text(f'credential-helpers = ["test"]\n{rule}')
+        monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+        helper = Path("docker-credential-test")
+        helper.write_text(f"#!/bin/sh\necho '{json.dumps({'Username': 'ada', 'Secret': PASSWORD})}'\n")
+        helper.chmod(0o755)
+    else:
+        Path(place).parent.mkdir(parents=True, exist_ok=True)
+        Path(place).write_text(json.dumps(logins if place == ".dockercfg" else {"auths": logins}))
+    if place.startswith("xdg/"):
+        monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "xdg"))
     with pytest.raises(PolicyRefused, match="needs a login"):
+        draft(f"{proxy.host}/tool:1")
+
+
+@pytest.mark.parametrize("refusal", [(403, "DENIED"), (429, "TOOMANYREQUESTS"), (400, "UNHEARD_OF")])
+def test_the_login_is_tried_however_the_registry_refuses(
+    proxy: Proxy, tmp_path: Path, refusal: tuple[int, str]
+) -> None:
+    write_docker_config(tmp_path, auths={proxy.host: {"auth": LOGIN}})
+    proxy.refuse_anonymous = lambda: refusal
+    with pytest.raises(PolicyRefused, match="needs a login"):
+        draft(f"{proxy.host}/tool:1")
+    assert draft(f"{proxy.host}/tool:1", readers="").request.arguments == ["first"]
+
+
+def test_one_failed_request_does_not_make_an_image_private(proxy: Proxy, tmp_path: Path) -> None:
+    write_docker_config(tmp_path, auths={proxy.host: {"auth": LOGIN}})
+    refusals = iter([(404, "MANIFEST_UNKNOWN")])
+    proxy.refuse_anonymous = lambda: next(refusals, None)
+    assert draft(f"{proxy.host}/tool:1").request.arguments == ["first"]
+    assert next(refusals, None) is None
+
+
+def test_an_anonymous_pull_follows_the_trust_policy(proxy: Proxy) -> None:
+    Path(".config/containers/policy.json").write_text(json.dumps({"default": [{"type": "reject"}]}))
+    with pytest.raises(PolicyRefused, match=r"policy\.json"):
         draft(f"{proxy.host}/tool:1")
 
 

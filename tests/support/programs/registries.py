@@ -91,7 +91,11 @@ def running_registry(folder: Path, *, needs_login: bool = False) -> Iterator[Reg
 
 
 class Proxy(ThreadingHTTPServer):
-    """Forwards requests to a registry, and records their `paths`. `alter` may change or delay each response's body."""
+    """Forwards requests to a registry, and records their `paths`. `alter` may change or delay each response's body.
+
+    If `refuse_anonymous` is set, the proxy offers a login, and calls it for each manifest that is requested without
+    one. It returns the status and the error code with which to refuse, or None.
+    """
 
     def __init__(self, registry: Registry) -> None:
         super().__init__(("127.0.0.1", 0), _Forwarder)
@@ -99,6 +103,7 @@ class Proxy(ThreadingHTTPServer):
         self.host = f"127.0.0.1:{self.server_port}"
         self.paths: list[str] = []
         self.alter: Callable[[str, bytes], bytes] = lambda path, body: body
+        self.refuse_anonymous: Callable[[], tuple[int, str] | None] | None = None
 
     def count_blob_requests(self) -> int:
         return sum("/blobs/" in path for path in self.paths)
@@ -118,7 +123,16 @@ class _Forwarder(BaseHTTPRequestHandler):
         self.server.paths.append(self.path)
         status, headers, body = self.server.registry.request("GET", self.path, Accept=f"{MANIFEST}, {INDEX}")
         body = self.server.alter(self.path, body)
+        if self.server.refuse_anonymous and self.headers["Authorization"] != f"Basic {LOGIN}":
+            refusal = (401, "UNAUTHORIZED") if self.path == "/v2/" else None
+            if "/manifests/" in self.path:
+                refusal = self.server.refuse_anonymous()
+            if refusal:
+                status, code = refusal
+                body = json.dumps({"errors": [{"code": code, "message": "not for you"}]}).encode()
         self.send_response(status)
+        self.send_header("WWW-Authenticate", 'Basic realm="proxy"')
+        self.send_header("Retry-After", "0")
         self.send_header("Content-Type", headers["Content-Type"])
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()

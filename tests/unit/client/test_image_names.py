@@ -67,7 +67,8 @@ def test_a_name_goes_to_skopeo_whose_messages_are_not_shown(name: str, requested
     with pytest.raises(WorldError, match="skopeo could not pull") as caught:
         draft(name)
     assert "hunter2" not in str(caught.value)
-    assert Path("calls").read_text() == f"inspect --raw --no-creds docker://{requested}\n"
+    calls = Path("calls").read_text().splitlines()
+    assert calls == [f"inspect --raw --no-creds docker://{requested}", f"inspect --raw docker://{requested}"]
 
 
 def test_a_disk_that_fills_up_is_named(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -123,7 +123,7 @@ def pull_image(reference: re.Match[str], request: RunRequest) -> tuple[PulledIma
     # Unless the user has consented, only the registry can tell whether a cached image needs a login.
     needs_consent = bool(request.readers) and not request.share_private_image
     if needs_consent or not digest or not _is_cached(cache, digest):
-        content = _resolve(skopeo, f"{repository}@{digest}" if digest else name)
+        content = skopeo.resolve(f"{repository}@{digest}" if digest else name)
         if needs_consent and skopeo.uses_login:
             _require_consent(name, request)
         digest = digest or _compute_digest(content)
@@ -141,15 +141,6 @@ def pull_image(reference: re.Match[str], request: RunRequest) -> tuple[PulledIma
     if request.public and request.readers and skopeo.uses_login:
         request.note(ImportantNote("this job is public, so EVERYONE on the network can read the image without a login"))
     return image, path
-
-
-def _resolve(skopeo: Skopeo, name: str) -> bytes:
-    """Return the manifest of `name`. Switch `skopeo` to the user's login if an anonymous request is refused."""
-    if not skopeo.uses_login:
-        with contextlib.suppress(PolicyRefused):  # some registries say that a private image does not exist
-            return skopeo.read_manifest(name)
-    skopeo.uses_login = True
-    return skopeo.read_manifest(name)
 
 
 def _require_consent(name: str, request: RunRequest) -> None:
@@ -183,13 +174,16 @@ def _parse(name: str, content: bytes, digest: str) -> _Manifest:
 
 
 def _choose_platform(name: str, listed: Sequence[_Descriptor], *, is_here: bool) -> tuple[str, str]:
-    """Return the digest and the platform of the image to take from an index."""
+    """Return the digest and the platform of the image to take from an index. The latter may be unstated."""
     processors = (PROCESSORS.get(machine_name(), machine_name()),) if is_here else PROVIDER_PROCESSORS
     for processor in processors:
         usable = [_Platform("linux", processor, variant) for variant in BASELINE_VARIANTS]
         for entry in listed:
             if entry.platform in usable:
                 return entry.digest, f"linux/{processor}"
+    for entry in listed:
+        if entry.platform is None:  # the field is optional, and the image's own configuration is checked later
+            return entry.digest, ""
     wanted = " or ".join(f"linux/{processor}" for processor in processors)
     raise InvalidField(f"{name} has no image for {wanted}", field=FIELD, fix="pass an image for that platform")
 

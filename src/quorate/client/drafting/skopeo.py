@@ -9,12 +9,14 @@ import contextlib
 import os
 import re
 import subprocess
+import tempfile
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 from quorate.errors import DiskFull, InvalidField, PolicyRefused, QuorateError, WorldError
 from quorate.execute.containers.archive import FIELD
+from quorate.files.private import world_error
 
 TRANSPORT = "docker://"
 STALL_S = 60.0
@@ -45,7 +47,8 @@ _FAILURES: tuple[tuple[str, type[QuorateError], str, str], ...] = (
     ),
     ("getting (username|credentials)", PolicyRefused, "skopeo cannot read your login for {name}", _SEE_DETAILS),
     (
-        r"unauthorized|denied:|authentication required|invalid username|forbidden|(status|code)\D{1,20}40[13]\b",
+        r"unauthorized|denied:|resource is denied|authentication required|invalid username|forbidden"
+        r"|(status|code)\D{1,20}40[13]\b",
         PolicyRefused,
         "the registry denies access to {name}, or does not have it",
         "check the name, and log in to the registry with skopeo login or docker login",
@@ -56,7 +59,12 @@ _FAILURES: tuple[tuple[str, type[QuorateError], str, str], ...] = (
         "the registry does not have {name}",
         "check the name and the tag; if the image was just replaced, try again",
     ),
-    ("too ?many ?requests", WorldError, "the registry of {name} limits your requests", "wait, and try again"),
+    (
+        "too ?many ?requests",
+        WorldError,
+        "the registry of {name} limits your requests",
+        "wait and try again; a login with skopeo login may raise the limit",
+    ),
     (
         "dial tcp|timeout|connection reset|unexpected eof",
         WorldError,
@@ -64,7 +72,8 @@ _FAILURES: tuple[tuple[str, type[QuorateError], str, str], ...] = (
         "check the name and your network, and try again",
     ),
 )
-"""Patterns in skopeo's message, each with the error to raise, its message and its fix. The first match counts."""
+"""Patterns in skopeo's message, each with the error to raise, its message and its fix. The first match counts.
+They only choose the words of an error: skopeo's wording changes between its versions."""
 
 
 class Skopeo:
@@ -74,10 +83,25 @@ class Skopeo:
         self.uses_login = uses_login
         self._cache = cache
 
+    def resolve(self, name: str) -> bytes:
+        """Return what `read_manifest` does, and set `uses_login` if only a request with the user's login succeeds."""
+        if self.uses_login:
+            return self.read_manifest(name)
+        anonymous = self._inspect(name, uses_login=False)
+        if anonymous.returncode == 0:
+            return anonymous.stdout
+        # Registries refuse in many ways: some say that a private image does not exist, or limit anonymous requests.
+        content = self._require_success(name, self._inspect(name, uses_login=True))
+        # The first request may have failed by chance, which must not make a public image count as private.
+        anonymous = self._inspect(name, uses_login=False)
+        if anonymous.returncode == 0:
+            return anonymous.stdout
+        self.uses_login = True
+        return content
+
     def read_manifest(self, name: str) -> bytes:
         """Return the manifest or index exactly as the registry sends it. skopeo limits its size."""
-        login = [] if self.uses_login else ["--no-creds"]
-        return self._run(name, ["inspect", "--raw", *login, TRANSPORT + name], lambda: 0)
+        return self._require_success(name, self._inspect(name, uses_login=self.uses_login))
 
     def download(self, name: str, folder: Path, report: Callable[[int], None]) -> None:
         """Save the image's blobs in `folder`, each under its hexadecimal digest. `report` gets the bytes so far."""
@@ -88,21 +112,17 @@ class Skopeo:
             return size
 
         login = [] if self.uses_login else ["--src-no-creds"]
-        self._run(name, ["copy", "--quiet", *login, TRANSPORT + name, f"dir:{folder}"], measure)
+        arguments = ["copy", "--quiet", *login, TRANSPORT + name, f"dir:{folder}"]
+        self._require_success(name, _run(name, arguments, measure, uses_login=self.uses_login))
 
-    def _run(self, name: str, arguments: Sequence[str], measure: Callable[[], int]) -> bytes:
-        environment = dict(os.environ)
-        if not self.uses_login:  # even with --no-creds, skopeo would use a stored login for a mirror of the registry
-            missing = str(self._cache / "no-logins")
-            environment |= {"DOCKER_CONFIG": missing, "REGISTRY_AUTH_FILE": missing}
-        with _start(name, arguments, environment) as process:
-            try:
-                output, log = _await_exit(name, process, measure)
-            finally:
-                process.kill()
-        if process.returncode:
-            raise self._explain(name, log.decode(errors="replace"))
-        return output
+    def _inspect(self, name: str, *, uses_login: bool) -> subprocess.CompletedProcess[bytes]:
+        login = [] if uses_login else ["--no-creds"]
+        return _run(name, ["inspect", "--raw", *login, TRANSPORT + name], lambda: 0, uses_login=uses_login)
+
+    def _require_success(self, name: str, done: subprocess.CompletedProcess[bytes]) -> bytes:
+        if done.returncode:
+            raise self._explain(name, done.stderr.decode(errors="replace"))
+        return done.stdout
 
     def _explain(self, name: str, log: str) -> QuorateError:
         # A repository that is called `forbidden`, for example, must not decide which error is reported.
@@ -115,6 +135,56 @@ class Skopeo:
                 advice = fix.format(name=name, host=host, cache=self._cache)
                 return kind(message.format(name=name), field=FIELD, fix=advice)
         return WorldError(f"skopeo could not pull {name}", field=FIELD, fix=_SEE_DETAILS.format(name=name))
+
+
+def _run(
+    name: str, arguments: Sequence[str], measure: Callable[[], int], *, uses_login: bool
+) -> subprocess.CompletedProcess[bytes]:
+    hiding = contextlib.nullcontext({}) if uses_login else _hide_logins()
+    with hiding as variables, _start(name, arguments, os.environ | variables) as process:
+        try:
+            output, log = _await_exit(name, process, measure)
+        finally:
+            process.kill()
+    return subprocess.CompletedProcess(arguments, process.returncode, output, log)
+
+
+@contextlib.contextmanager
+def _hide_logins() -> Iterator[dict[str, str]]:
+    """Yield the variables that give skopeo a temporary home with the user's settings, but without any login.
+
+    Even with --no-creds, skopeo logs in to a mirror of the registry, and its versions look for logins in different
+    files. A private image would then pass for a public one, and be sent to providers without the user's consent.
+    """
+    home = Path(os.path.abspath(os.path.expanduser("~")))
+    with contextlib.ExitStack() as stack:
+        try:
+            top = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="quorate-skopeo-")))
+            _link_settings(home / ".config", top / ".config")
+            _link_settings(Path(os.environ.get("XDG_CONFIG_HOME") or home / ".config").absolute(), top / "xdg")
+            (top / ".local").symlink_to(home / ".local")  # it has the signatures that policy.json may require
+        except OSError as error:
+            raise world_error(error, Path(tempfile.gettempdir()), "preparing skopeo's settings in") from None
+        yield {
+            "HOME": str(top),
+            "XDG_CONFIG_HOME": str(top / "xdg"),
+            "XDG_RUNTIME_DIR": str(top),
+            "DOCKER_CONFIG": str(top / "no-logins"),
+            "REGISTRY_AUTH_FILE": str(top / "no-logins"),
+        }
+
+
+def _link_settings(source: Path, target: Path) -> None:
+    """Link skopeo's settings from one configuration directory into a new one, and turn credential helpers off there."""
+    drop_ins = Path("containers/registries.conf.d")
+    (target / drop_ins).mkdir(parents=True)
+    for setting in source.glob("containers/*"):
+        if setting.name not in ("auth.json", drop_ins.name):
+            (target / "containers" / setting.name).symlink_to(setting)
+    for setting in (source / drop_ins).glob("*"):
+        (target / drop_ins / setting.name).symlink_to(setting)
+    # skopeo reads these files in the order of their names, and the last value counts.
+    (target / drop_ins / "~~no-logins.conf").write_text('credential-helpers = ["containers-auth.json"]\n')
 
 
 def _start(name: str, arguments: Sequence[str], environment: dict[str, str]) -> subprocess.Popen[bytes]:
