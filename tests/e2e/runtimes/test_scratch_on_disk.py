@@ -1,7 +1,9 @@
 """The files of a job with `scratch_bytes` are on the provider's disk, where a watch limits them."""
 
 import asyncio
+import os
 import shutil
+import struct
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -67,6 +69,28 @@ def test_a_run_above_its_limit_fails_without_a_result(script, folder):
     done = run_script(script, folder, scratch_bytes=8 * MIB, run_ms=120_000)
     assert (done.status, done.files) == ("scratch_limit", ())
     assert list(folder.iterdir()) == []
+
+
+def test_a_directory_that_a_group_shares_looks_like_any_other(folder):
+    script = """
+import os
+os.umask(0o027)
+os.makedirs("new/inner")
+open("new/file", "w").close()
+for path in (".", "/tmp", "new", "new/inner", "new/file"):
+    print(oct(os.stat(path).st_mode), os.stat(path).st_gid)
+"""
+    in_memory = run_script(script, folder)
+    if os.geteuid() == 0:
+        os.chown(folder, -1, 4242)
+    folder.chmod(0o2775)
+    # A default access control list in the kernel's format: a version, and the rights of owner, group and others.
+    entries = (struct.pack("<HHi", tag, rights, -1) for tag, rights in ((1, 7), (4, 7), (32, 5)))
+    os.setxattr(folder, "system.posix_acl_default", struct.pack("<I", 2) + b"".join(entries))
+    on_disk = run_script(script, folder, scratch_bytes=8 * MIB)
+    assert (on_disk.status, on_disk.output) == ("success", in_memory.output)
+    assert on_disk.disk_peak_bytes > 0
+    assert b"0o40750" in on_disk.output
 
 
 def test_the_copy_of_a_sparse_result_leaves_the_reserve_free(folder):

@@ -29,6 +29,7 @@ OVERLAY_HOSTS = ("ext4", "xfs", "btrfs")
 LATEST_TIME_NS = (2**33 + 2**32) * 10**9 + 1
 """A timestamp that the disk must support. The determinism shim shifts the times that a job sets into the far future
 (SHIFT_S in `determinism/c/shim.h`)."""
+_ACCESS_LISTS = ("system.posix_acl_default", "system.posix_acl_access")
 _STATFS_WORDS = 15  # the size of `struct statfs`, in longs
 _TMPFS = 0x01021994  # TMPFS_MAGIC
 
@@ -54,6 +55,7 @@ def mount_tree(detached: int, folder: Path, tree: Path, *, holds_overlays: bool 
         return
     try:
         (folder / NAME).mkdir()
+        drop_inheritance(folder / NAME, 0o755)
         if not (has_free_space(folder, AMPLE_BYTES) and _is_local(folder) and _behaves_like_memory(folder / NAME)):
             return
     except OSError:
@@ -61,6 +63,20 @@ def mount_tree(detached: int, folder: Path, tree: Path, *, holds_overlays: bool 
     inner = local_mounts.clone_tree(bytes(folder / NAME))
     local_mounts.attach_tree(inner, bytes(tree))
     os.close(inner)
+
+
+def drop_inheritance(folder: Path, mode: int) -> None:
+    """Give a new directory this process's group and `mode`, and no access control list. Raises OSError.
+
+    A directory that a group shares passes on its group, its setgid bit and its lists to all that is created below it.
+    A job would see them in the modes of its own files, and its result could differ from that of other providers.
+    """
+    if folder.stat().st_gid != os.getegid():
+        os.chown(folder, -1, os.getegid())
+    for name in _ACCESS_LISTS:
+        with contextlib.suppress(OSError):  # the directory has none, or its file system supports none
+            os.removexattr(folder, name)
+    folder.chmod(mode)
 
 
 def can_replace_memory(tree: Path) -> bool:

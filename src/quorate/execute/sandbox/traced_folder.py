@@ -60,6 +60,8 @@ def _create_folder() -> Path:
             _remove_abandoned(place)
             top = Path(tempfile.mkdtemp(prefix=PREFIX, dir=place))
             fcntl.flock(os.open(top, os.O_RDONLY), fcntl.LOCK_EX)
+            with contextlib.suppress(PermissionError):  # a disk that has no modes fails the next check
+                disk_tree.drop_inheritance(top, 0o700)
             (top / "tree").mkdir()
             if disk_tree.can_replace_memory(top / "tree"):
                 return top
