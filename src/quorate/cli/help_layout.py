@@ -39,7 +39,7 @@ COMMON_OPTIONS = {
     "rerun": "--sign --network --out --from --seed --file --opening",
     "proof make": "--arg --secret --secrets --opening --challenge --out",
     "localnet up": "--nodes --operators --door --keep --containers --runs-jobs",
-    "network create": "--listen --public-host --door --runs-jobs --threshold --ledger",
+    "network create": "--listen --public-host --hubs --door --runs-jobs --threshold --ledger",
     "node join": "--role --name --runtimes --unit --listen --cpu-cores --storage-mib --no-start",
     "node start": "--foreground --cpu-cores --storage-mib --door --keep --containers --runs-jobs",
 } | products.COMMON_OPTIONS

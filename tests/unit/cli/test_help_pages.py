@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 from cyclopts import App
+from tests.support.repository import ROOT
 from tests.support.terminal import Cli, cli_for
 
 from quorate.cli.command_tree import app
@@ -99,3 +100,12 @@ def test_a_help_flag_after_two_hyphens_is_the_scripts(run: Cli, flag: str) -> No
     assert split_arguments(["run", "job.py", "--json", "--", flag])[-3:] == ["--", "job.py", flag]
     done = run("run", "--here", "absent.py", "--", flag)
     assert (done.out, "absent.py" in done.err) == ("", True)
+
+
+def test_nat_is_named_as_a_reason_for_hubs_where_a_network_is_created(run: Cli) -> None:
+    options = re.split(r"(?m)^│ (?=--)", run("network", "create", "--help").out)
+    (hubs,) = [option for option in options if option.startswith("--hubs")]
+    assert "NAT" in hubs
+    tutorial = (ROOT / "docs/guides/start/four-machines.md").read_text(encoding="utf-8")
+    *before_each_creation, _ = tutorial.split("$ quorate network create")
+    assert [bool(re.search(r"(?s)`--hubs`.*\bNAT\b", text)) for text in before_each_creation] == [True, True]

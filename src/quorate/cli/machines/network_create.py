@@ -53,7 +53,8 @@ class RuleOptions:
     draw_blocks: int | None = None
     """Which block seeds the random choice of a job's providers: 0 is the one that reserves the money, 1 the next."""
     hubs: bool = False
-    """Relay messages through hubs, the members that join with --hub. Use this for more than about fifty members."""
+    """Relay messages through hubs: this machine, and members that join with --hub. Use this if jobs will be submitted
+    from behind NAT, as from a laptop at home, or for more than about fifty members. It cannot be changed later."""
     puzzle_bits: int = 0
     """Also admit machines without an invitation, if they solve a puzzle of this many bits (default: 0, off)."""
     ledger: Literal["sequencer", "cometbft"] = "sequencer"
