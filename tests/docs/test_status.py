@@ -143,3 +143,14 @@ def test_doctor_has_every_row() -> None:
     assert [(row.id, row.state, row.note) for row in load_features()] == [
         (row.id, row.state, row.note) for row in FEATURES
     ]
+
+
+def test_doctor_says_of_partitions_what_the_benchmark_has_measured() -> None:
+    results = (ROOT / "bench" / "SCALE.md").read_text(encoding="utf-8")
+    section = results.partition("## scale_hosts\n")[2].partition("\n## ")[0]
+    (nodes,) = re.findall(r"(?m)^(\d+) nodes with", section)
+    recoveries = [line for line in section.splitlines() if line.startswith("| Recovery from partition")]
+    assert recoveries
+    assert [line for line in recoveries if "missed" in line] == []
+    (note,) = [row.note for row in load_features() if row.id == "S-E74"]
+    assert f"{nodes} real ones that recover from a partition" in note
