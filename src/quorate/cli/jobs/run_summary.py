@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 
 from quorate.cli.terminal import render
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, QUORUM, SMALL_QUORUM
+from quorate.client.results.result_files import SavedFile, describe_folded
 from quorate.execute.containers.task import IMAGE_PATH
 from quorate.execute.kinds import kind_of
 from quorate.files.user_notes import DateNote, ImportantNote, ProgressNote
@@ -31,7 +32,6 @@ from quorate.verify.methods import method_named, method_of
 
 if TYPE_CHECKING:
     from quorate.client.draft import Draft
-    from quorate.client.results.result_files import SavedFile
     from quorate.model.responses.views import JobView, Quote
 
 NAMES_MAX = 3
@@ -268,10 +268,12 @@ def files_parts(saved: Sequence[SavedFile], again: str = "quorate result") -> li
     }
     parts = []
     for how, form in forms.items():
-        if files := [file for file in saved if file.how == how]:
+        if files := [file for file in saved if file.how == how and not file.is_folded]:
             places = _some([str(file.place) for file in files])
             paths = _some([file.path for file in files])
             parts.append(form.format(files="files" if len(files) > 1 else "file", places=places, paths=paths))
+    if folded := describe_folded(saved):
+        parts.append(folded)
     if any(re.match(r"outside/\d+/", file.path) for file in saved):
         parts.append("outside/N/ has what the program wrote N directories above its working directory")
     if backups := [str(file.backup) for file in saved if file.backup]:

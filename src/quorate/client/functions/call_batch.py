@@ -17,7 +17,7 @@ from quorate.client.functions.options import FunctionOptions, JobOptions
 from quorate.client.functions.return_values import MORE_OUTPUT_HERE, FunctionEnd, FunctionFailed, end_of_call
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.chunk_ends import CallRun
-from quorate.client.results.result_files import save_files
+from quorate.client.results.result_files import describe_folded, save_files
 from quorate.errors import InvalidField, JobError, QuorateError, UnsupportedMachine, WorldError
 from quorate.home.config import home_folder
 from quorate.model.outcome import Receipt
@@ -355,8 +355,10 @@ class FunctionCalls(Generic[R]):
             saved = save_files(files, Path(self._options.out), record.right_to_replace, record.is_expected)
             unsaved = [file.path for file in saved if file.how == "withheld"]
             for file in saved:
-                if file.how == "beside":
+                if file.how == "beside" and not file.is_folded:
                     print(f"quorate: kept your {file.path!r}, and wrote {str(file.place)!r}", file=sys.stderr)
+            if folded := describe_folded(saved):
+                print(f"quorate: {folded}", file=sys.stderr)
             fix = "only an out= directory apart from your own files"
         if unsaved:
             print(f"quorate: {self._name} wrote {unsaved[0][:80]!r}; {fix} saves such files", file=sys.stderr)

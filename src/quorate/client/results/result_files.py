@@ -10,11 +10,12 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import os
+import posixpath
 import re
 import stat
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import partial
-from itertools import count
+from itertools import chain
 from pathlib import Path
 from typing import Literal, NamedTuple, TypeAlias
 
@@ -27,7 +28,8 @@ from quorate.client.results.large_files import (
     measure_content,
 )
 from quorate.errors import DISK_FULL_CODES, BadCommitment, DiskFull, InvalidField, WorldError
-from quorate.files.file_formatting import printable
+from quorate.files.disk_names import LOOSEST, DiskNames, list_numbered
+from quorate.files.file_formatting import printable, some
 from quorate.files.free_space import find_nearest_folder, measure_free_bytes
 from quorate.files.job_paths import name_of
 from quorate.files.replacement import open_replacement
@@ -41,6 +43,7 @@ _AUTO_RUN_FILES = re.compile(
     r"|(^|/)(HEAD|(GNUm|m|M)akefile|(Cargo|pyproject)\.toml|rust-toolchain(\.toml)?|go\.(mod|work)|package\.json)$"
 )
 """Matches hidden files, modules, files of build tools, and `HEAD`, which makes git see a directory as a repository."""
+_AUTO_RUN_FILES_IN_ANY_CASE = re.compile(_AUTO_RUN_FILES.pattern, re.IGNORECASE)
 MayReplace: TypeAlias = Literal["yes", "no", "unknown"]
 """Whether a result may replace an existing file. With `unknown` it does, but the old file is kept as a backup."""
 
@@ -52,7 +55,8 @@ class SavedFile(NamedTuple):
     saved, because tools might run the file. `equivalent` means not saved, because the user's file differs only in
     metadata or last digits. `backup` is the new path of the replaced file. `is_guarded` means that the user's file
     would be kept even with `--out`. `difference` describes how a project's result differs from the file of the user's
-    own run.
+    own run. `is_folded` means that the file is `beside` because the disk ignores a difference between two names, such
+    as their case.
     """
 
     path: str
@@ -61,6 +65,7 @@ class SavedFile(NamedTuple):
     backup: Path | None = None
     is_guarded: bool = False
     difference: str = ""
+    is_folded: bool = False
 
 
 class OwnRules(NamedTuple):
@@ -99,14 +104,14 @@ def save_files(
     require_paths(sorted(files), "result")
     _require_few_folders(files)
     try:
-        guarded = out is None or _is_worked_in(out)
         paths = {_choose_path(path, out, is_expected): path for path in sorted(files)}
         if len(paths) < len(files):
             raise InvalidField(
                 "two files of the result have the same name", field="result", fix="let the program rename one"
             )
         named = {name: files[path] for name, path in paths.items()}
-        saved = [_plan_save(name, named, out, guarded, partial(right, path), rules) for name, path in paths.items()]
+        planner = _SavePlanner(named, out, rules)
+        saved = [planner.plan(name, partial(right, path)) for name, path in paths.items()]
         unwritten = [file for file in saved if _needs_writing(file, named[file.path])]
         downloaded_bytes = sum(measure_partial(named[file.path], file.place) for file in unwritten)
         _require_space([named[file.path] for file in unwritten], out or Path(), downloaded_bytes)
@@ -119,6 +124,13 @@ def save_files(
             raise DiskFull(what, field="out", fix="free some space, then run quorate result") from None
         raise _out_error(what) from None
     return saved
+
+
+def describe_folded(saved: Iterable[SavedFile]) -> str:
+    """Return a phrase that names the files that the disk has forced to take other names, or "" if there are none."""
+    if renamed := [f"{file.path} as {file.place}" for file in saved if file.is_folded]:
+        return f"saved {some(renamed)}, since this disk confuses names that differ only in case or Unicode form"
+    return ""
 
 
 def _choose_path(path: str, out: Path | None, is_expected: Callable[[str], bool]) -> str:
@@ -164,43 +176,73 @@ def _is_worked_in(out: Path) -> bool:
     return os.path.lexists(out / ".git") or any(folder.is_relative_to(real) for folder in own)
 
 
-def _plan_save(
-    path: str,
-    files: Mapping[str, FileContent],
-    out: Path | None,
-    guarded: bool,
-    right: Callable[[Path], MayReplace],
-    rules: OwnRules,
-) -> SavedFile:
-    root = out or Path()
-    inner = Path(path)
-    place = root / inner
-    if guarded and _AUTO_RUN_FILES.search(re.sub(r"^(\.\./)+", "", path)):
-        return SavedFile(path, place, "withheld")
-    require_folders(root, inner, rules.allow_link)
-    if not os.path.lexists(place):
-        return SavedFile(path, place, "new")
-    if _has_content(place, files[path]):
-        return SavedFile(path, place, "same")
-    if rules.is_own(place):
-        return SavedFile(path, place, "replaced")
-    given = "no" if place.is_dir() else right(place)
-    may = "no" if out is None else given
-    if may == "yes":
-        return SavedFile(path, place, "replaced")
-    old = "" if may == "no" else ".old"
-    names = (inner.with_name(f"{inner.stem}{old}.{number}{inner.suffix}") for number in count(1))
-    places = (root / name for name in names if name.as_posix() not in files)
-    if may == "unknown":
-        return SavedFile(path, place, "replaced", next(other for other in places if not os.path.lexists(other)))
-    free = next(
-        one for one in places if not os.path.lexists(one) or rules.is_own(one) or _has_content(one, files[path])
-    )
-    # Skip an equivalent file, unless a duplicate of it exists, which must be updated, or the file is large: a later run
-    # can skip a project's step only if the step's large files exist.
-    if path in rules.equivalent and out is None and not free.exists() and isinstance(files[path], bytes):
-        return SavedFile(path, place, "equivalent")
-    return SavedFile(path, free, "beside", is_guarded=given == "no")
+class _SavePlanner:
+    """Decides where each of `files` goes, so that none overwrites another. Raises OSError or a UserError."""
+
+    def __init__(self, files: Mapping[str, FileContent], out: Path | None, rules: OwnRules) -> None:
+        self._files = files
+        self._out = out
+        self._root = out or Path()
+        self._rules = rules
+        self._names = DiskNames(self._root)
+        is_guarded = out is None or _is_worked_in(out)
+        allowed = {path for path in files if not (is_guarded and self._is_auto_run(path))}
+        for path in sorted(allowed):
+            require_folders(self._root, Path(path), rules.allow_link)
+        self._separated = self._names.separate(allowed)
+
+    def _is_auto_run(self, path: str) -> bool:
+        inner = re.sub(r"^(\.\./)+", "", path)
+        if _AUTO_RUN_FILES.search(inner):
+            return True
+        if not _AUTO_RUN_FILES_IN_ANY_CASE.search(LOOSEST.fold(inner)):
+            return False
+        require_folders(self._root, Path(path), self._rules.allow_link)  # the disk's trial must not follow a link
+        return self._names.find_rules(path).ignores_case
+
+    def plan(self, path: str, right: Callable[[Path], MayReplace]) -> SavedFile:
+        """Return where and how to save one file. `right` says whether it may replace the file at its own path."""
+        place = self._root / path
+        if path not in self._separated:
+            return SavedFile(path, place, "withheld")
+        if self._separated[path] != path:
+            return SavedFile(path, self._find_free_place(path), "beside", is_folded=True)
+        if not os.path.lexists(place):
+            return SavedFile(path, place, "new")
+        if _has_content(place, self._files[path]):
+            return SavedFile(path, place, "same")
+        if self._rules.is_own(place):
+            return SavedFile(path, place, "replaced")
+        if self._names.is_spelled_otherwise(path):  # to the job that was another file, so even `out` keeps it
+            return SavedFile(path, self._find_free_place(path), "beside", is_folded=True)
+        given = "no" if place.is_dir() else right(place)
+        may = "no" if self._out is None else given
+        if may == "yes":
+            return SavedFile(path, place, "replaced")
+        if may == "unknown":
+            backups = (self._root / name for name in filter(self._names.reserve, list_numbered(path, ".old")))
+            return SavedFile(path, place, "replaced", next(other for other in backups if not os.path.lexists(other)))
+        free = self._find_free_place(path)
+        # Skip an equivalent file, unless a duplicate of it exists, which must be updated, or the file is large: a later
+        # run can skip a project's step only if the step's large files exist.
+        is_equivalent = path in self._rules.equivalent and self._out is None
+        if is_equivalent and not free.exists() and isinstance(self._files[path], bytes):
+            return SavedFile(path, place, "equivalent")
+        return SavedFile(path, free, "beside", is_guarded=given == "no")
+
+    def _find_free_place(self, path: str) -> Path:
+        """Return a place other than `path` at which the file replaces nothing of the user's."""
+        separated = self._separated[path]
+        unnumbered = posixpath.join(posixpath.dirname(separated), posixpath.basename(path))
+        names: Iterable[str] = filter(self._names.reserve, list_numbered(unnumbered))
+        if separated != path:
+            require_folders(self._root, Path(separated), self._rules.allow_link)
+            names = chain([separated], names)
+        places = (self._root / name for name in names)
+        content = self._files[path]
+        return next(
+            one for one in places if not os.path.lexists(one) or self._rules.is_own(one) or _has_content(one, content)
+        )
 
 
 def require_folders(root: Path, inner: Path, allow_link: Callable[[Path], None] | None) -> None:

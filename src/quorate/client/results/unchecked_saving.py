@@ -7,7 +7,7 @@ from itertools import count
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from quorate.client.results.result_files import SavedFile
+from quorate.client.results.result_files import SavedFile, describe_folded
 from quorate.client.results.unchecked import Unchecked, save_unchecked
 from quorate.errors import QuorateError
 from quorate.files.file_formatting import file_size, plural, printable, some
@@ -50,6 +50,8 @@ class SavedUnchecked(NamedTuple):
         if withheld := [file.path for file in self.saved if file.how == "withheld"]:
             names = some(withheld, NAMES_MAX)
             notes.append(f"left out {names}, which your tools might run (--out NEW_DIRECTORY saves all)")
+        if folded := describe_folded(self.saved):
+            notes.append(folded)
         if self.problem:
             notes.append(f"the unchecked files were not saved: {self.problem}")
         return notes

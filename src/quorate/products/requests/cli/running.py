@@ -18,7 +18,7 @@ from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import epilogue
 from quorate.cli.options.job_options import JobOptions
 from quorate.cli.terminal import confirmation, foreground, render
-from quorate.client.results.result_files import save_files
+from quorate.client.results.result_files import describe_folded, save_files
 from quorate.client.wall_clock import now_ms
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
@@ -125,6 +125,8 @@ def show(
     _print_request(opened, facts, _say)
     if saved:
         _say("saved", f"{render.plural(len(saved), 'file')} in {out}")
+    if folded := describe_folded(saved):
+        _say("note", folded)
     if held:
         _print_held(held, is_detailed=checks)
     else:

@@ -1,0 +1,135 @@
+"""Finds out which file names a disk takes for the same, and chooses paths that it keeps apart.
+
+Jobs run on Linux, where `A.txt` and `a.txt` are two files. The disks of a Mac, of Windows and of most USB sticks ignore
+case, and a Mac also ignores whether an accented letter is one code point or two. The rules can differ from one
+directory to the next, so each is asked by a trial, and only when a name is in doubt.
+"""
+
+from __future__ import annotations
+
+import os
+import posixpath
+import tempfile
+import unicodedata
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterator
+from functools import cache
+from itertools import count
+from pathlib import Path
+from typing import NamedTuple
+
+from quorate.errors import DISK_FULL_CODES
+from quorate.files.free_space import find_nearest_folder
+
+_CASE_PAIR = ("a", "A")
+_NORMAL_FORM_PAIR = tuple(os.fsdecode(name.encode()) for name in ("\u00e9", "e\u0301"))  # writable in any locale
+
+
+class NameRules(NamedTuple):
+    """The differences between two names that a directory ignores."""
+
+    ignores_case: bool
+    ignores_normal_form: bool
+
+    def fold(self, name: str) -> str:
+        """Return a text that is equal for all names of one entry."""
+        if self.ignores_case:
+            name = name.upper().casefold()  # some disks compare upper case, and others Unicode's folded case
+        if self.ignores_normal_form:
+            name = unicodedata.normalize("NFD", name)
+        return name
+
+
+LOOSEST = NameRules(ignores_case=True, ignores_normal_form=True)
+
+
+def try_names(folder: Path, names: Collection[str]) -> list[str]:
+    """Create files with these names in a temporary directory in `folder`, and return what the disk lists there."""
+    try:
+        with tempfile.TemporaryDirectory(prefix=".quorate-", dir=folder) as trial:
+            for name in names:
+                Path(trial, name).touch()
+            return os.listdir(trial)
+    except OSError as error:
+        if error.errno in DISK_FULL_CODES:
+            raise
+        return list(names)  # nothing can be written there, so nothing can be overwritten
+
+
+def _read_rules(folder: Path) -> NameRules:
+    return NameRules(
+        ignores_case=len(try_names(folder, _CASE_PAIR)) == 1,
+        ignores_normal_form=len(try_names(folder, _NORMAL_FORM_PAIR)) == 1,
+    )
+
+
+def list_numbered(path: str, mark: str = "") -> Iterator[str]:
+    """Yield `dir/name.1.txt`, `dir/name.2.txt` and so on for `dir/name.txt`. `mark` goes before the number."""
+    inner = Path(path)
+    return (inner.with_name(f"{inner.stem}{mark}.{number}{inner.suffix}").as_posix() for number in count(1))
+
+
+class DiskNames:
+    """Reserves relative paths below `root`, of which no two are one entry of the disk. Methods raise OSError."""
+
+    def __init__(self, root: Path) -> None:
+        self._root = root
+        self._reserved: defaultdict[tuple[str, str], set[str]] = defaultdict(set)
+        self._read_rules = cache(_read_rules)
+        self._list_names = cache(lambda folder: set(os.listdir(folder)))
+
+    def find_rules(self, path: str) -> NameRules:
+        """Return the rules for the name of `path`. A directory that is still missing will get those of its parent."""
+        return self._read_rules(find_nearest_folder((self._root / path).parent))
+
+    def reserve(self, path: str) -> bool:
+        """Reserve `path`, unless the disk would take it for one that is reserved. Return whether it was free."""
+        folder, name = posixpath.split(path)
+        similar = self._reserved[folder, LOOSEST.fold(name)]
+        if name in similar:
+            return False
+        if similar and any(rules := self.find_rules(path)) and rules.fold(name) in map(rules.fold, similar):
+            return False
+        similar.add(name)
+        return True
+
+    def separate(self, files: Collection[str]) -> dict[str, str]:
+        """Reserve and return a path for each file. A file or directory whose name is taken gets a numbered one."""
+        levels: defaultdict[int, set[str]] = defaultdict(set)
+        for entry in files:
+            while entry and entry not in levels[entry.count("/")]:
+                levels[entry.count("/")].add(entry)
+                entry = posixpath.dirname(entry)
+        placed = {"": ""}
+        for _, level in sorted(levels.items()):
+            wanted = {one: posixpath.join(placed[posixpath.dirname(one)], posixpath.basename(one)) for one in level}
+            placed |= wanted
+            # All free names are reserved first, so that no numbered name takes that of another file.
+            taken = [entry for entry in self._order_rivals(wanted, files) if not self.reserve(wanted[entry])]
+            for entry in taken:
+                placed[entry] = next(filter(self.reserve, list_numbered(wanted[entry])))
+        return {path: placed[path] for path in files}
+
+    def _order_rivals(self, wanted: dict[str, str], files: Collection[str]) -> list[str]:
+        """Return the entries by their right to a name: directories first, then the spelling that the disk has."""
+        counts = Counter(map(LOOSEST.fold, wanted.values()))
+
+        def rank(entry: str) -> tuple[bool, bool, str]:
+            has_rival = counts[LOOSEST.fold(wanted[entry])] > 1
+            return entry in files, has_rival and self.is_spelled_otherwise(wanted[entry]), entry
+
+        return sorted(wanted, key=rank)
+
+    def is_spelled_otherwise(self, path: str) -> bool:
+        """Return whether `path` leads to an existing entry only because the disk ignores a difference in a name."""
+        if not os.path.lexists(self._root / path):
+            return False
+        folder = self._root
+        for name in path.split("/"):
+            if name != ".." and os.access(folder, os.R_OK):
+                listed = self._list_names(folder)
+                # Some disks list every name in lower case or in one normal form, whatever it was created as.
+                if name not in listed and listed.isdisjoint(try_names(folder, [name])):
+                    return True
+            folder /= name
+        return False
