@@ -8,7 +8,7 @@ import shutil
 from concurrent.futures import ThreadPoolExecutor
 from functools import cached_property
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from snakemake.benchmark import BenchmarkRecord
 from snakemake.common import get_container_image
@@ -20,6 +20,7 @@ import quorate
 from quorate import errors
 from snakemake_executor_plugin_quorate import results
 from snakemake_executor_plugin_quorate.commands import read_script
+from snakemake_executor_plugin_quorate.images import load_image_records
 from snakemake_executor_plugin_quorate.records import Records
 from snakemake_executor_plugin_quorate.refusals import is_below, join_some, list_unchecked_logs, require_servable
 from snakemake_executor_plugin_quorate.runner import MICRO, Runner, locate_work
@@ -36,6 +37,14 @@ from snakemake_executor_plugin_quorate.steps import (
 THREADS_MAX = 256
 
 
+class Saved(NamedTuple):
+    """A step whose outputs are saved, the `program` that has run it, and the local files of its data sets by name."""
+
+    step: Step
+    program: str
+    data_sets: dict[str, list[str]]
+
+
 class Executor(AbstractExecutor):
     """Runs Snakemake's jobs on Quorate.
 
@@ -48,7 +57,7 @@ class Executor(AbstractExecutor):
         self._settings: ExecutorSettings = workflow.executor_settings or ExecutorSettings()
         self._said: set[str] = set()
         self._unchecked = Records("unchecked")  # the files that no vote covers, or that depend on such files
-        self._saved: dict[Any, tuple[Step, dict[str, list[str]]]] = {}
+        self._saved: dict[Any, Saved] = {}
         self._pool = ThreadPoolExecutor(THREADS_MAX)
         self._umask = os.umask(0o077)
         os.umask(self._umask)
@@ -70,6 +79,10 @@ class Executor(AbstractExecutor):
         if note and (topic or note) not in self._said and "use_entrypoint" not in note:
             self._said.add(topic or note)
             self.logger.warning(f"quorate: {note}")
+
+    def _say_notes(self, step: Step) -> None:
+        for topic, note in step.notes.items():
+            self._say(note, topic)
 
     def _require_usable_settings(self) -> None:
         settings = self._settings
@@ -106,8 +119,10 @@ class Executor(AbstractExecutor):
         if refusals:
             raise WorkflowError("\n".join(sorted(refusals.values())))
         for step in steps.values():
+            self._say_notes(step)
             try:
-                self._runner.quote(step)
+                _, quote = self._runner.quote(step)
+                self._runner.pool.observe_first_quote(quote)
             except quorate.QuorateError as error:
                 raise WorkflowError(f"rule {step.rule} cannot start: {_translate(error)}") from None
 
@@ -123,8 +138,7 @@ class Executor(AbstractExecutor):
         except (WorkflowError, quorate.QuorateError, OSError) as error:
             self.report_job_error(info, msg=f"{error}\n")
             return
-        for topic, note in step.notes.items():
-            self._say(note, topic)
+        self._say_notes(step)
         is_unchecked = not step.is_voted or self._reads_unchecked(job, list(step.inputs.values()))
         job.register()  # if Snakemake is killed while it saves the outputs, they count as incomplete
         self.report_job_submission(info)
@@ -144,15 +158,15 @@ class Executor(AbstractExecutor):
     def _follow(self, runner: Runner, info: SubmittedJobInfo, step: Step, is_unchecked: bool) -> None:
         """Run a step, and report its end. Snakemake would wait for ever if any exception kept it from the report."""
         try:
-            self._saved[info.job] = (step, self._run_step(runner, step, is_unchecked))
+            self._saved[info.job] = self._run_step(runner, step, is_unchecked)
         except Exception as error:
             if not runner.stopping.is_set():
                 self.report_job_error(info, msg=f"{_translate(error)}\n")
         else:
             self.report_job_success(info)
 
-    def _run_step(self, runner: Runner, step: Step, is_unchecked: bool) -> dict[str, list[str]]:
-        """Run the step and save what it returns. Return the local files of its data set, by the set's name."""
+    def _run_step(self, runner: Runner, step: Step, is_unchecked: bool) -> Saved:
+        """Run the step and save what it returns."""
         compute = runner.compute
         view = runner.run(step)
         result = results.fetch_result(compute, view)
@@ -160,6 +174,8 @@ class Executor(AbstractExecutor):
         for path in step.logs:  # a later run with another target no longer knows them as logs
             self._unchecked.put(path, step.rule)
         printed = results.save_logs(compute, step, result)
+        if lost := results.describe_lost_logs(step, result):
+            self._say(f"rule {step.rule}: {lost}")
         try:
             if result.refuted_by:
                 raise errors.JobFailed(view.jury_line, fix="run Snakemake again")
@@ -180,8 +196,11 @@ class Executor(AbstractExecutor):
         results.list_receipt(step, receipt, check)
         self.logger.info(f"quorate: rule {step.rule}: {check}; {receipt}")
         if undeclared := results.list_undeclared(step, result):
-            self.logger.info(f"quorate: rule {step.rule} does not declare {join_some(undeclared)}, so that is not kept")
-        return self._keep_large_files(runner, step, result)
+            self._say(f"rule {step.rule} does not declare {join_some(undeclared)}, so that is not kept")
+        # After a failure, the remarks would be about this plugin's own links, which only a complete script removes.
+        for remark in printed.remarks:
+            self._say(f"rule {step.rule}: {remark}")
+        return Saved(step, view.program, self._keep_large_files(runner, step, result))
 
     def _keep_large_files(self, runner: Runner, step: Step, result: quorate.Result) -> dict[str, list[str]]:
         """Make a data set of the result's large files. If that fails, later steps upload them instead."""
@@ -195,8 +214,9 @@ class Executor(AbstractExecutor):
         return {}
 
     def handle_job_success(self, job: Any) -> None:
-        """Stamp the large outputs, which Snakemake has now touched, and forget the step's job."""
-        step, data_sets = self._saved.pop(job)
+        """Record the image, stamp the large outputs, which Snakemake has now touched, and forget the step's job."""
+        step, program, data_sets = self._saved.pop(job)
+        load_image_records(self.dag).put(job, program)
         for name, paths in data_sets.items():
             self._runner.data.put(name, {path: stamp_file(locate_here(path)) for path in paths})
         self._runner.jobs.remove(step.name)
@@ -206,8 +226,7 @@ class Executor(AbstractExecutor):
     def handle_job_error(self, job: Any) -> None:
         """Forget a job whose outputs Snakemake has rejected, as with `ensure()`, so that a retry runs it again."""
         if job in self._saved:
-            step, _ = self._saved.pop(job)
-            self._runner.jobs.remove(step.name)
+            self._runner.jobs.remove(self._saved.pop(job).step.name)
 
     def _remove_unneeded_data(self, finished: Any = None) -> None:
         """Remove the data sets that no remaining job reads. A checkpoint may still add such a job."""

@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
 from snakemake_executor_plugin_quorate.commands import STEP_DIRECTORY
+from snakemake_executor_plugin_quorate.refusals import is_inside
 
 METADATA_SCRIPT = f"{STEP_DIRECTORY}/metadata"
 PATHS_PER_COMMAND = 100  # the length of a command is limited
@@ -40,7 +41,8 @@ def write_metadata_script(entries: Sequence[Metadata], large: Collection[str]) -
     lines = []
     linked = [entry for entry in small if entry.path != entry.place]
     for entry in linked:  # `tar` would store the link, and `find -type f` would skip it
-        lines += [*_call("rm -f", [entry.path]), *_call("cp", [entry.place, entry.path])]
+        for line in (*_call("rm -f", [entry.path]), *_call("cp", [entry.place, entry.path])):
+            lines.append(guard_line(entry.path, line))
     modes = defaultdict(list)
     dates = defaultdict(list)
     for entry in small:
@@ -52,9 +54,17 @@ def write_metadata_script(entries: Sequence[Metadata], large: Collection[str]) -
         lines += _call(f"touch -d @{date_s}", paths)
     # An input that ends with another date than it was sent with would be returned as a file that the job has written.
     lines += ["undo_metadata() {", "set +e", *_call(f"touch -c -r {METADATA_SCRIPT}", all_paths)]
-    lines += _call("rm -f", [entry.path for entry in linked])
+    for entry in linked:
+        lines += [guard_line(entry.path, line) for line in _call("rm -f", [entry.path])]
+    lines.append("unlink_here")  # a link inside the job's directory would be reported as left out
     lines += ["} 2>/dev/null", "trap undo_metadata EXIT", ""]
     return os.fsencode("\n".join(lines))
+
+
+def guard_line(path: str, line: str) -> str:
+    """Return a line that handles `path` as a file outside the job's directory. If that is an absolute path into the
+    working directory, the line runs only in an image which has that directory."""
+    return f"if_occupied {line}" if os.path.isabs(path) and is_inside(path) else line
 
 
 def _call(command: str, paths: Sequence[str]) -> Iterator[str]:

@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import os
 import shutil
+from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
 
 import quorate
 from quorate import errors
+from quorate.client.results.remarks import find_remarks
 from quorate.receipt.verify import to_json
 from snakemake_executor_plugin_quorate.records import STATE_DIRECTORY
-from snakemake_executor_plugin_quorate.refusals import is_below
+from snakemake_executor_plugin_quorate.refusals import is_below, join_some
 from snakemake_executor_plugin_quorate.runner import locate_work
-from snakemake_executor_plugin_quorate.steps import EXECUTABLES_FILE, Step, place_in_job
+from snakemake_executor_plugin_quorate.steps import EXECUTABLES_FILE, Step, locate_here, place_in_job
 
 RECEIPTS = Path("quorate-receipts")
 LINES_SHOWN = 5
@@ -21,10 +23,11 @@ LIMITS_FIX = "raise the rule's mem_mb, disk_mb or runtime with --set-resources, 
 
 
 class Printed(NamedTuple):
-    """What a job has printed, and the `path` of the file that has it."""
+    """What a job has printed, the `path` of the file that has it, and a line for each of the job's `remarks`."""
 
     content: bytes
     path: Path
+    remarks: list[str]
 
 
 def fetch_result(compute: quorate.Quorate, view: quorate.JobView) -> quorate.Result:
@@ -53,20 +56,53 @@ def list_receipt(step: Step, receipt: Path, check: str) -> None:
 
 
 def save_logs(compute: quorate.Quorate, step: Step, result: quorate.Result) -> Printed:
-    """Write the rule's logs, and add the printed output to the first of them."""
+    """Write the rule's logs, and add the printed output to the first that is no directory."""
     if result.unchecked:
         files = result.unchecked.files
-        printed = result.unchecked.output + result.unchecked.log
+        output = result.unchecked.output
+        log = result.unchecked.log
     else:
         files = result.files()
-        printed = result.decrypt() + compute.logs(result.job)
-    paths = [Path(path) for path in step.logs] or [STATE_DIRECTORY / "logs" / f"{step.rule}-{result.job[:12]}.log"]
+        output = result.decrypt()
+        log = compute.logs(result.job)
+    for directory in step.log_directories:
+        _save_log_directory(directory, files)
+    paths = [Path(path) for path in step.logs if path not in step.log_directories]
+    paths = paths or [STATE_DIRECTORY / "logs" / f"{step.rule}-{result.job[:12]}.log"]
     contents = [files.get(place_in_job(str(path)), b"") for path in paths]
-    contents[0] += printed
+    contents[0] += output + log
     for path, content in zip(paths, contents, strict=True):
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(content)
-    return Printed(contents[0], paths[0])
+    return Printed(contents[0], paths[0], [str(remark) for remark in find_remarks(log)])
+
+
+def _save_log_directory(directory: str, files: Mapping[str, bytes]) -> None:
+    """Write the files of a log directory. One provider has chosen their names, so none may replace a local file."""
+    Path(directory).mkdir(parents=True, exist_ok=True)
+    prefix = f"{place_in_job(directory)}/"
+    for name in files:
+        path = Path(directory, name.removeprefix(prefix))
+        if name.startswith(prefix) and not os.path.lexists(path):
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_bytes(files[name])
+
+
+def describe_lost_logs(step: Step, result: quorate.Result) -> str:
+    """Return a line that names the logs which the job has not returned, or nothing if it has returned all."""
+    if not result.unchecked:
+        return ""
+    if result.unchecked.is_missing:
+        return "no provider has delivered its logs and its printed output"
+    lost = [locate_here(path) for path in result.unchecked.omitted if _is_log(step, path)]
+    if not lost:
+        return ""
+    fix = "write less there, or declare such a log as an output if it is the same in each run"
+    return f"not returned, because a job's logs may have only 64 MiB together: {join_some(lost)}; {fix}"
+
+
+def _is_log(step: Step, place: str) -> bool:
+    return place in map(place_in_job, step.logs) or is_below(place, set(map(place_in_job, step.log_directories)))
 
 
 def save_outputs(step: Step, result: quorate.Result, umask: int) -> None:
@@ -88,8 +124,7 @@ def save_outputs(step: Step, result: quorate.Result, umask: int) -> None:
 def list_undeclared(step: Step, result: quorate.Result) -> list[str]:
     """Return the files that the job has written, but that are neither outputs nor logs."""
     written = [*result.unchecked.files, *result.unchecked.omitted] if result.unchecked else list(result.files())
-    declared = {*step.patterns, *map(place_in_job, step.logs)}
-    return [path for path in written if not is_below(path, declared)]
+    return [path for path in written if not (is_below(path, step.patterns) or _is_log(step, path))]
 
 
 def require_success(step: Step, result: quorate.Result, printed: Printed) -> None:
@@ -99,7 +134,7 @@ def require_success(step: Step, result: quorate.Result, printed: Printed) -> Non
     if result.ok and not missing:
         return
     if result.status in ("success", "no_match"):
-        cause = f"did not write {', '.join(missing)}" if missing else "left a link or a pipe in an output directory"
+        cause = f"did not write {', '.join(missing)}" if missing else "left a broken link or a pipe in an output"
         raise errors.JobFailed(f"the command {cause}", fix="let it write each output as regular files")
     ending = f"exit code {result.exit_code}" if result.status == "nonzero_exit" else result.status.replace("_", " ")
     # One provider wrote these lines, so they must not reach the terminal as control characters.

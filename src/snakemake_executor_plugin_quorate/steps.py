@@ -17,8 +17,9 @@ from snakemake.resources import Resources
 
 from quorate.scripts.excluded_files import is_left_out
 from snakemake_executor_plugin_quorate.commands import STEP_DIRECTORY, build_command, choose_tmpdir, name_shell
-from snakemake_executor_plugin_quorate.metadata import METADATA_SCRIPT, Metadata, read_metadata
-from snakemake_executor_plugin_quorate.refusals import is_inside, join_some, list_unchecked_logs, refuse
+from snakemake_executor_plugin_quorate.environment import list_changed_variables
+from snakemake_executor_plugin_quorate.metadata import METADATA_SCRIPT, Metadata, guard_line, read_metadata
+from snakemake_executor_plugin_quorate.refusals import is_below, is_inside, join_some, list_unchecked_logs, refuse
 from snakemake_executor_plugin_quorate.settings import ExecutorSettings
 
 RESERVED_NAMES = ("dev", "resume", "tmp", "usr")
@@ -35,6 +36,15 @@ LIST_EXECUTABLES = r"""list_executables() {
         fi
     done
 }"""
+COPY_LINKS = r"""copy_links() {
+    for path do
+        if [ -L "$path" ]; then
+            if cp -RL "$path" "$copy"; then rm "$path"; mv "$copy" "$path"; else rm -rf "$copy"; fi
+        elif [ -d "$path" ]; then copy_links "$path"/* "$path"/.[!.]* "$path"/..?*
+        fi
+    done
+}"""
+"""Replaces the links at and below its arguments with copies. A broken link stays, so that the job reports it."""
 THREAD_VARIABLES = (
     *(f"{library}_NUM_THREADS" for library in ("OMP", "GOTO", "OPENBLAS", "MKL", "NUMEXPR")),
     "VECLIB_MAXIMUM_THREADS",
@@ -63,6 +73,7 @@ class Step:
     environment: dict[str, str]
     outputs: list[str]
     logs: list[str]
+    log_directories: list[str] = field(default_factory=list)
     inputs: dict[str, str] = field(default_factory=dict)
     added: dict[str, bytes] = field(default_factory=dict)
     metadata: list[Metadata] = field(default_factory=list, repr=False)
@@ -119,7 +130,7 @@ def outline_step(job: Any, settings: ExecutorSettings) -> Step:
     return Step(
         rule=job.name,
         image=_choose_image(job, settings),
-        shell="bash" if name_shell(job) == "bash" else "sh",
+        shell=choose_shell(job),
         threads=max(1, job.threads),
         memory_bytes=_read_resource(job, "mem", "mem_mib", MIB),
         disk_bytes=_read_resource(job, "disk", "disk_mib", MIB),
@@ -128,11 +139,41 @@ def outline_step(job: Any, settings: ExecutorSettings) -> Step:
         environment=environment,
         outputs=list(dict.fromkeys(map(os.path.relpath, job.output))),
         logs=sorted(list_unchecked_logs(job)),
+        log_directories=sorted(map(os.path.relpath, _list_log_directories(job))),
+        notes=dict(_list_differences(job, environment)),
     )
 
 
+def _list_log_directories(job: Any) -> list[Any]:
+    logs = list_unchecked_logs(job)
+    return [path for path in job.log if path.is_directory and os.path.relpath(path) in logs]
+
+
+def _list_differences(job: Any, environment: dict[str, str]) -> Iterator[tuple[str, str]]:
+    """Yield the topic and the note of each difference from a local run. None is a reason to refuse the rule, because
+    its command may not read the variables, and may only check or print something."""
+    for name in list_changed_variables():
+        if name not in environment:
+            fix = f"if a command needs it, let providers read it with `envvars: {name!r}`"
+            yield f"variable {name}", f"the workflow has set the variable {name}, which jobs do not get; {fix}"
+    if all(path in job.touch_output for path in job.output):
+        cause = "has no outputs but those of touch()" if job.output else "has no outputs"
+        fix = f"if it should, run it on this machine, with `localrules: {job.name}` or --quorate-local {job.name}"
+        yield f"outputs of {job.name}", f"rule {job.name} {cause}, so its command changes nothing here; {fix}"
+
+
+def choose_shell(job: Any) -> str:
+    """Return the shell that runs this plugin's script."""
+    return "bash" if name_shell(job) == "bash" else "sh"
+
+
+def name_image(job: Any, settings: ExecutorSettings) -> str:
+    """Return the name of the job's image, which is empty if it has none."""
+    return settings.image if settings.force_image else str(job.container_img_url or settings.image)
+
+
 def _choose_image(job: Any, settings: ExecutorSettings) -> str:
-    image = settings.image if settings.force_image else str(job.container_img_url or settings.image)
+    image = name_image(job, settings)
     if not image:
         raise refuse(job, "has no image", "add `container:`, pass --quorate-image IMAGE")
     if image.endswith((".sif", ".simg")) or ("://" in image and not image.startswith("docker://")):
@@ -177,36 +218,48 @@ def build_step(job: Any, settings: ExecutorSettings, unchecked_logs: Collection[
     directories = [choose_tmpdir(job), *filter(os.path.isdir, paths), *map(os.path.dirname, (*job.output, *job.log))]
     links = dict(command.links)
     for path in (*job.output, *job.log):
-        if not is_inside(path):
+        if _may_be_elsewhere(path):
             directories.append(os.path.dirname(place_in_job(path)))
-            if os.path.relpath(path) in step.logs:  # through a link, a log is also returned if the command fails
+            # Through a link, a log is also returned if the command fails.
+            if os.path.relpath(path) in step.logs and not path.is_directory:
                 links[path] = place_in_job(path)
     for path in filter(os.path.isfile, paths):
         if os.path.relpath(path) not in step.logs:
             step.inputs[place_in_job(path)] = os.path.relpath(path) if is_inside(path) else os.path.abspath(path)
-            if not is_inside(path):
+            if _may_be_elsewhere(path):
                 links[path] = place_in_job(path)
-    step.metadata = [_describe_input(path) for path in dict.fromkeys(paths) if _is_sent(path, step)]
+    step.metadata = [entry for path in dict.fromkeys(paths) if _is_sent(path, step) for entry in _describe_input(path)]
     step.script = "\n".join(_write_script(job, directories, links)) + "\n"
     _check_unsent_files(job, step, command.text)
     return step
+
+
+def _may_be_elsewhere(path: str) -> bool:
+    """Return whether a path can lead out of the job's directory. An absolute path into the working directory does, if
+    the image has a directory of its own there."""
+    return os.path.isabs(path) or not is_inside(path)
 
 
 def _is_sent(path: str, step: Step) -> bool:
     return place_in_job(path) in step.inputs or os.path.isdir(path)
 
 
-def _describe_input(path: str) -> Metadata:
+def _describe_input(path: str) -> Iterator[Metadata]:
+    """Yield the input's metadata for each path at which the command can find it."""
     if os.path.isdir(path):
-        return read_metadata(path, path, path)
-    return read_metadata(path, place_in_job(path) if is_inside(path) else path, place_in_job(path))
+        yield read_metadata(path, path, path)
+        return
+    if is_inside(path):
+        yield read_metadata(path, place_in_job(path), place_in_job(path))
+    if _may_be_elsewhere(path):
+        yield read_metadata(path, path, place_in_job(path))
 
 
 def _select_paths(job: Any, extras: list[str], command: str, other_logs: set[str]) -> list[str]:
     """Return the files and directories to send. Raise WorkflowError if the rule names one that is withheld, because
     its command might then succeed with another result."""
     paths = [path for top in job.input for path in _walk(str(top))]
-    paths += [path for path in extras if os.path.relpath(path) not in other_logs]
+    paths += [path for path in extras if not is_below(os.path.relpath(path), other_logs)]
     chosen = set(map(os.path.relpath, paths))
     # Few workflows declare their scripts as inputs.
     parameters = list(_list_strings(list(job.params)))
@@ -216,8 +269,9 @@ def _select_paths(job: Any, extras: list[str], command: str, other_logs: set[str
             fix = f"let providers read it with --quorate-files {path}"
             raise refuse(job, f"names {path}, which is hidden or may hold a secret", fix)
         paths.append(path)
-    for path in sorted(other_logs.intersection(map(os.path.relpath, paths))):
-        raise refuse(job, f"reads {path}, a log on which nobody votes", "make that file an output of its rule")
+    for path in sorted(map(os.path.relpath, paths)):
+        if is_below(path, other_logs):
+            raise refuse(job, f"reads {path}, a log on which nobody votes", "make that file an output of its rule")
     return paths
 
 
@@ -295,35 +349,65 @@ def _write_script(job: Any, directories: list[str], links: dict[str, str]) -> It
     quote = shlex.quote
     yield "set -e"
     yield 'link() { mkdir -p "${1%/*}/"; ln -sf "$PWD/$2" "$1"; }'
-    yield f"[ -e {quote(os.getcwd())} ] || link {quote(os.getcwd())} ."
+    yield from _provide_working_directory(job)
     tops = {os.path.relpath(path).split("/")[0] for path in (*job.input, *directories, *links) if path}
     reserved = sorted(tops.intersection(RESERVED_NAMES))
     for name in reserved:
         yield f"mkdir -p {STEP_DIRECTORY}/{name}; link ./{name} {STEP_DIRECTORY}/{name}"
     yield f"mkdir -p -- {shlex.join(sorted(set(filter(None, directories))))}"
     for path, target in links.items():
-        yield f"link {quote(path)} {quote(target)}"
+        yield guard_line(path, f"link {quote(path)} {quote(target)}")
     yield f". {METADATA_SCRIPT}"
     yield f"{quote(name_shell(job))} {STEP_DIRECTORY}/command </dev/null"
-    for output in sorted(job.output):
-        yield from _collect_output(job, output)
+    yield f"copy={STEP_DIRECTORY}/copy"
+    yield COPY_LINKS
+    returned = sorted((*job.output, *_list_log_directories(job)))
+    for path in returned:
+        yield from _collect_output(path)
+    for output in job.output:
+        yield from _touch_output(job, output)
     yield LIST_EXECUTABLES
     yield f"list_executables {shlex.join(f'./{place_in_job(path)}' for path in job.output)} >{EXECUTABLES_FILE}"
-    if leftovers := [*reserved, *(path for path in job.output if not is_inside(path))]:
-        yield f"rm -rf -- {shlex.join(leftovers)}"  # the log would report these as left out
+    # The job would report these as not returned.
+    for path in (*filter(_may_be_elsewhere, returned), *reserved):
+        yield guard_line(path, f"rm -rf -- {quote(path)}")
 
 
-def _collect_output(job: Any, output: Any) -> Iterator[str]:
-    """Yield the lines that put an output where the job returns it. A result has no links and no empty directories."""
-    if is_inside(output):
-        path = shlex.quote(f"./{os.path.relpath(output)}")
-        copy = f"{STEP_DIRECTORY}/copy"
-        yield f"if [ -L {path} ]; then cp -RL {path} {copy}; rm {path}; mv {copy} {path}; fi"
-    else:
-        path = shlex.quote(place_in_job(output))
+def _provide_working_directory(job: Any) -> Iterator[str]:
+    """Yield the lines that link the path of this machine's working directory to the job's directory.
+
+    If the image has that path, its files stay, because the command may need them. The lines that `guard_line` marks
+    then put the rule's own files among them, after the image's files of the same names have been removed.
+    """
+    here = shlex.quote(os.getcwd())
+    yield "if_occupied() { :; }"
+    yield "unlink_here() { :; }"
+    yield f"if [ ! -e {here} ]; then link {here} .; unlink_here() {{ rm -f {here}; }}"
+    yield f'elif (cd -P {here} && [ "$PWD" != "$OLDPWD" ]); then if_occupied() {{ "$@"; }}'
+    yield "fi"
+    for path in (*job.input, *job.output, *job.log):
+        if os.path.isabs(path) and is_inside(path) and os.path.relpath(path) != ".":
+            yield guard_line(path, f"rm -rf {shlex.quote(path)}")
+
+
+def _collect_output(output: str) -> Iterator[str]:
+    """Yield the lines that put an output where the job returns it. A result has no links."""
+    path = shlex.quote(f"./{place_in_job(output)}")
+    if _may_be_elsewhere(output):
         written = shlex.quote(output)
-        yield f"if [ -e {written} ]; then rm -rf {path}; cp -RL {written} {path}; fi"
+        yield f"if [ -e {written} ]; then"
+        yield guard_line(output, f"rm -rf {path}")
+        yield guard_line(output, f"cp -RL {written} {path}")
+        yield "fi"
+    yield f"copy_links {path}"
+
+
+def _touch_output(job: Any, output: Any) -> Iterator[str]:
+    """Yield the lines that create the files which Snakemake adds after a command. A result has no empty directories."""
+    path = shlex.quote(f"./{place_in_job(output)}")
     if output.is_directory:
+        if output in job.touch_output:
+            yield f"mkdir -p {path}"
         yield f": >>{path}/.snakemake_timestamp"
     elif output in job.touch_output:
         yield f": >>{path}"

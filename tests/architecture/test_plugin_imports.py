@@ -1,9 +1,12 @@
-"""The Snakemake plugin uses only what a release promises to every program."""
+"""The Snakemake plugin uses only what a release promises to every program, and does not disturb a local run."""
 
 from __future__ import annotations
 
 import ast
 import inspect
+import subprocess
+import sys
+from pathlib import Path
 
 import pytest
 from tests.support.repository import ROOT, SOURCE
@@ -17,6 +20,13 @@ FILES = sorted(SOURCE.with_name("snakemake_executor_plugin_quorate").glob("*.py"
 NODES = [node for path in FILES for node in ast.walk(ast.parse(path.read_text()))]
 CLASSES = {"compute": quorate.Client, "builder": Builder, "result": quorate.Result, "view": quorate.JobView}
 """The plugin's names for Quorate's objects."""
+INTERNAL_NAMES = {
+    "quorate.client.batches.operator_pool.OperatorPool",
+    "quorate.client.batches.quoted_odds.describe_batch_odds",
+    "quorate.client.batches.quoted_odds.describe_too_few",
+    "quorate.client.results.remarks.find_remarks",
+}
+"""The plugin ships with Quorate, and shares its reader of remarks, and a batch's odds and its rule for a thin pool."""
 
 
 def test_it_imports_only_public_names() -> None:
@@ -29,7 +39,7 @@ def test_it_imports_only_public_names() -> None:
         f"{node.module}.{one.name}" for node in NODES if isinstance(node, ast.ImportFrom) for one in node.names
     }
     assert "quorate" in imported
-    assert {name for name in imported if name.split(".")[0] == "quorate"} <= public
+    assert {name for name in imported if name.split(".")[0] == "quorate"} <= public | INTERNAL_NAMES
 
 
 def test_it_uses_no_internal_attribute() -> None:
@@ -42,3 +52,32 @@ def test_it_uses_no_internal_attribute() -> None:
             assert name != "api"
             assert not name.startswith("_")
             assert "For internal use" not in (inspect.getdoc(getattr(CLASSES[owner], name, None)) or ""), name
+
+
+def run_beside_another_snakemake(code: str, directory: Path) -> subprocess.CompletedProcess[str]:
+    """Run code where Snakemake has a version, but none of its internals."""
+    pytest.importorskip("snakemake_interface_executor_plugins", reason="the plugin needs the extra [snakemake]")
+    (directory / "snakemake").mkdir()
+    (directory / "snakemake" / "__init__.py").write_text('__version__ = "8.4.2"\n')
+    return subprocess.run([sys.executable, "-c", code], cwd=directory, capture_output=True, text=True, check=False)
+
+
+def test_any_snakemake_can_register_it_without_loading_internals(tmp_path: Path) -> None:
+    code = """
+import sys
+import snakemake_executor_plugin_quorate
+print([name for name in sys.modules if name.partition(".")[0] in ("snakemake", "quorate")])
+from snakemake_interface_executor_plugins.registry import ExecutorPluginRegistry
+print(ExecutorPluginRegistry().is_installed("quorate"))
+"""
+    finished = run_beside_another_snakemake(code, tmp_path)
+    assert finished.stdout == "[]\nTrue\n", finished.stderr
+
+
+@pytest.mark.parametrize("call", ["ExecutorSettings()", "Executor(None, None)"])
+def test_choosing_it_in_another_snakemake_names_the_needed_version(call: str, tmp_path: Path) -> None:
+    finished = run_beside_another_snakemake(f"from snakemake_executor_plugin_quorate import *; {call}", tmp_path)
+    (line,) = finished.stderr.splitlines()
+    needed = line.removeprefix("--executor quorate needs Snakemake ").partition(", but this is 8.4.2; fix: ")[0]
+    assert f'snakemake = ["snakemake>={needed},' in (ROOT / "pyproject.toml").read_text()
+    assert finished.returncode == 1

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -206,9 +207,111 @@ def test_outputs_and_logs_may_be_outside_the_working_directory(flow: Workflow) -
             shell: "mkdir {output[0]}; echo 1 > {output[0]}/part; echo 2 > {output[1]}; echo logged > {log}"
         """,
     )
-    assert "does not declare" not in flow.run()
+    assert not re.search("not returned|left out|does not declare", flow.run())
     assert flow.read("../results/joined.txt") == "1\n2\n"
     assert flow.read("../logs/make.log").startswith("logged\n")
+
+
+def test_what_a_job_does_not_get_or_return_is_named_once(flow: Workflow, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("CUTOFF", "from the shell")
+    monkeypatch.setenv("UNCHANGED", "from the shell")
+    flow.write(
+        "Snakefile",
+        """
+        os.environ.update(CUTOFF="7", DECLARED="8")
+        envvars: "DECLARED"
+        onstart: os.environ["LATE"] = "9"
+        rule check:
+            input: "1.txt", "2.txt"
+            shell: "cat {input}"
+        rule count:
+            output: "{number}.txt"
+            log: directory("logs/{number}"), "logs/{number}.log"
+            shell:
+                "echo ${{CUTOFF-none}} $DECLARED > {output}; mkdir /opt; echo > /opt/report; "
+                "mkdir -p {log[0]}/deep; echo detail > {log[0]}/deep/trace; echo printed; "
+                "[ {output} = 1.txt ] || head -c 70000000 /dev/zero > {log[1]}"
+        """,
+    )
+    printed = flow.run()
+    assert flow.read("1.txt") == "none 8\n"
+    assert flow.read("logs/1/deep/trace") == "detail\n"
+    assert flow.read("logs/1.log").startswith("printed\n")
+    before, _, after = printed.partition("3 of 3 agree")
+    assert re.findall("with `envvars: (.*)`", before) == ["'CUTOFF'", "'LATE'"]
+    assert re.findall(r"rule (\w+) has no outputs.*`localrules: \1`", before) == ["check"]
+    assert "envvars" not in after
+    assert "localrules" not in after
+    assert printed.count("rule count: not returned, because only the working directory is: '/opt/report'") == 1
+    assert re.findall("rule count: not returned, because .* logs .*: (.*);", printed) == ["'logs/2.log'"]
+    assert "does not declare" not in printed
+
+
+def test_a_new_image_repeats_the_steps_that_the_old_one_has_run(flow: Workflow) -> None:
+    def save_image(name: str, edition: str) -> None:
+        archive = oci_archive([layer_of_programs(*PROGRAMS)], {"config": {"Env": [f"EDITION={edition}"]}})
+        (flow.folder / name).write_bytes(archive)
+
+    flow.write(
+        "Snakefile",
+        """
+        container: config["image"]
+        rule all:
+            input: "renewed", "unrecorded", lambda _: Path(checkpoints.choose.get().output[0]).read_text().split()
+        checkpoint choose:
+            output: "chosen"
+            shell: "echo $EDITION.txt > {output}"
+        rule write:
+            output: "{name,renewed|unrecorded|.*txt}"
+            shell: "echo ${{EDITION-local}} > {output}"
+        """,
+    )
+    flow.write("unrecorded", "by hand\n")
+    save_image("tools.tar", "old")
+    flow.run("--config", "image=tools.tar")
+    local = [sys.executable, "-m", "snakemake", "renewed", "--force", "--cores", "1", "--config", "image=tools.tar"]
+    subprocess.run(local, cwd=flow.folder, capture_output=True, check=True)
+    (flow.folder / "tools.tar").rename(flow.folder / "renamed.tar")
+    assert "Nothing to be done" in flow.run("--config", "image=renamed.tar")
+    assert flow.run("--config", "image=tools.tar").count("the outputs of tools.tar stay") == 1
+
+    save_image("tools.tar", "new")
+    flow.run("--config", "image=tools.tar")
+    names = ("chosen", "old.txt", "new.txt", "renewed", "unrecorded")
+    assert [flow.read(name).strip() for name in names] == ["new.txt", "old", "new", "local", "by hand"]
+    assert len(flow.list_jobs()) == 5
+
+
+def test_touched_directories_links_and_absolute_paths_work_in_any_image(flow: Workflow) -> None:
+    flow.write("in/numbers", "1 2 3\n")
+    os.utime(flow.folder / "in/numbers", (0, 1_500_000_000))
+    own = {"in/numbers": b"stale", "in/stale": b"", "occupied/stale": b"", "table": b"the image's\n"}
+    layer = tar_of({f"{flow.folder}/{name}".lstrip("/"): content for name, content in own.items()})
+    (flow.folder / "occupied.tar").write_bytes(oci_archive([layer_of_programs(*PROGRAMS), layer], {}))
+    flow.write(
+        "Snakefile",
+        """
+        rule free:
+            input: os.path.abspath("in")
+            output: directory(os.path.abspath("free")), touch(directory("free.done"))
+            log: os.path.abspath("free.log")
+            shell:
+                "mkdir {output[0]} {output[0]}/first; cd {output[0]}; stat -c '%F %s %Y' {input}/* > first/seen; "
+                "ln -s first latest; ln -s {input}/numbers first/.numbers; cat ../table > {log} || echo none > {log}"
+        use rule free as occupied with:
+            output: directory(os.path.abspath("occupied")), touch(directory("occupied.done"))
+            log: os.path.abspath("occupied.log")
+            container: "occupied.tar"
+        """,
+    )
+    printed = flow.run("free", "occupied")
+    for rule, logged in (("free", "none"), ("occupied", "the image's")):
+        assert sorted(os.listdir(flow.folder / rule)) == [".snakemake_timestamp", "first", "latest"]
+        assert flow.read(f"{rule}/latest/seen") == "regular file 6 1500000000\n"
+        assert flow.read(f"{rule}/latest/.numbers") == "1 2 3\n"
+        assert flow.read(f"{rule}.log").splitlines()[0] == logged
+        assert (flow.folder / f"{rule}.done").is_dir()
+    assert not re.search("not returned|left out|does not declare", printed), printed
 
 
 def test_a_python_script_needs_no_snakemake_in_its_image(flow: Workflow) -> None:

@@ -17,7 +17,7 @@ from snakemake.settings.types import DAGSettings, ResourceSettings, SchedulingSe
 from snakemake_interface_common.exceptions import WorkflowError
 
 import quorate
-from snakemake_executor_plugin_quorate import ExecutorSettings
+from snakemake_executor_plugin_quorate import ExecutorSettings, steps
 from snakemake_executor_plugin_quorate.executor import Executor
 from snakemake_executor_plugin_quorate.runner import Runner
 from snakemake_executor_plugin_quorate.steps import MIB, Step, build_step
@@ -29,6 +29,7 @@ pytestmark = pytest.mark.slow
 def workflow_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    monkeypatch.setattr(steps, "list_changed_variables", list)  # pytest sets variables after the plugin's import
     handler = signal.getsignal(signal.SIGTERM)  # Snakemake sets its own
     yield
     signal.signal(signal.SIGTERM, handler)
@@ -48,7 +49,7 @@ def fail_to_run(rules: str, *targets: str, **settings: object) -> str:
 
 def report_inputs(executor: Executor) -> None:
     (job,) = executor.dag.needrun_jobs()
-    step = build_step(job, executor._settings, {"conf/other.log"})
+    step = build_step(job, executor._settings, {"conf/other.log", "logs"})
     raise WorkflowError(f"{sorted(step.inputs)} [{' '.join(step.notes.values())}]")
 
 
@@ -134,6 +135,8 @@ def test_an_existing_directory_is_never_replaced_by_a_file_output() -> None:
             "leaves out 'conf/credentials.json', 'conf/env', 'conf/other.log', 'conf/unchecked-job-01234567'",
         ),
         ("cat conf/other.log", [], "reads conf/other.log, a log on which nobody votes"),
+        ("cat logs/trace", [], "reads logs/trace, a log on which nobody votes"),
+        ("true", ["logs"], "[] [--quorate-files leaves out 'logs', 'logs/trace',"),
     ],
 )
 def test_a_file_that_a_command_names_is_sent_or_the_rule_is_refused(
@@ -142,8 +145,20 @@ def test_a_file_that_a_command_names_is_sent_or_the_rule_is_refused(
     for name in ("plain.txt", "credentials.json", "other.log", "unchecked-job-01234567/a", "env/pyvenv.cfg", "../.env"):
         Path("conf", name).parent.mkdir(exist_ok=True)
         Path("conf", name).touch()
+    Path("logs").mkdir()
+    Path("logs/trace").touch()
     monkeypatch.setattr(Executor, "_check_rules", report_inputs)
     assert str(expected) in fail_to_run(f'rule a:\n    output: "a"\n    shell: "{command}"\n', files=files)
+
+
+@pytest.mark.parametrize(
+    ("outputs", "is_named"), [('touch("done")', True), ('touch(directory("d"))', True), ('touch("done"), "a"', False)]
+)
+def test_a_rule_whose_command_returns_nothing_is_named(
+    outputs: str, is_named: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(Executor, "_check_rules", report_inputs)
+    assert ("`localrules: a`" in fail_to_run(f'rule a:\n    output: {outputs}\n    shell: "true"\n')) == is_named
 
 
 def test_a_pattern_in_the_parameters_of_a_script_is_checked(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -163,11 +178,11 @@ def test_a_wrong_setting_is_refused(settings: dict[str, object], expected: str) 
 
 
 def test_stated_resources_are_limits_and_built_in_defaults_are_not(monkeypatch: pytest.MonkeyPatch) -> None:
-    steps: dict[str, Step] = {}
+    quoted: dict[str, Step] = {}
 
     def watch(runner: Runner, step: Step) -> None:
-        steps[step.rule] = step
-        if len(steps) == 2:
+        quoted[step.rule] = step
+        if len(quoted) == 2:
             raise quorate.UserError("the test ends here")
 
     monkeypatch.setattr(quorate, "connect", lambda: None, raising=False)
@@ -183,5 +198,5 @@ def test_stated_resources_are_limits_and_built_in_defaults_are_not(monkeypatch: 
             shell: "true"
     """
     assert "the test ends here" in fail_to_run(rules, "a", "b")
-    limits = {rule: (step.threads, step.memory_bytes, step.disk_bytes, step.run_ms) for rule, step in steps.items()}
+    limits = {rule: (step.threads, step.memory_bytes, step.disk_bytes, step.run_ms) for rule, step in quoted.items()}
     assert limits == {"plain": (1, None, None, None), "stated": (3, 500 * MIB, 900 * MIB, 7_200_000)}
