@@ -14,6 +14,7 @@ from pathlib import Path
 import quorate
 from quorate import errors
 from snakemake_executor_plugin_quorate.metadata import METADATA_SCRIPT, write_metadata_script
+from snakemake_executor_plugin_quorate.quoted_pool import QuotedPool, ThinPoolError
 from snakemake_executor_plugin_quorate.records import STATE_DIRECTORY, Records
 from snakemake_executor_plugin_quorate.settings import ExecutorSettings
 from snakemake_executor_plugin_quorate.steps import Step, stamp_file
@@ -32,6 +33,7 @@ WHAT_DIFFERS = (
     "inputs keep their dates to the second, but not their owner; a date that a command sets itself, as cp -p and unzip "
     "do, is not kept, and statically linked programs may see wrong dates"
 )
+ACCEPT_SMALLER_POOL = "to go on with worse odds, run Snakemake again with --quorate-accept-smaller-pool"
 LOST_PROVIDERS = ("TransferTimeout", "VerifyTimeout", "JobRejected", "MatchTimeout")
 
 
@@ -53,6 +55,7 @@ class Runner:
         self.data = Records("data")
         self.stopping = threading.Event()
         self.paid_micro = 0
+        self.pool = QuotedPool(compute, say, accepts_smaller=settings.accept_smaller_pool)
         self._settings = settings
         self._say = say
         self._held_micro: dict[str, int] = {}
@@ -177,6 +180,10 @@ class Runner:
                 # One step at a time, so that each sees the credits that the earlier ones hold.
                 with self._submitting:
                     return self._submit(step, digest)
+            except ThinPoolError as error:
+                self._say(f"jobs wait, because {error}; {ACCEPT_SMALLER_POOL}")
+                self.stopping.wait(SHORTAGE_POLL_S)
+                deadline = time.monotonic() + SHORTAGE_S_MAX  # like a batch, this wait has no limit
             except (errors.CohortTooLarge, errors.MatchTimeout, errors.NoNetwork, errors.QueueFull) as error:
                 if time.monotonic() > deadline:
                     raise
@@ -185,6 +192,7 @@ class Runner:
 
     def _submit(self, step: Step, digest: str) -> str:
         draft, quote = self._quote_within_budget(step)
+        self.pool.require_quoted_odds(quote)
         record = self.jobs.get(step.name)
         # After a kill during the submission, the same key finds the job that the node may have accepted.
         key = record["key"] if record and record["digest"] == digest else secrets.token_hex(16)

@@ -27,6 +27,10 @@ class ExecutorSettings(ExecutorSettingsBase):
     budget: float = field(
         default=math.inf, metadata={"help": "The most that all jobs of this command may cost together, in credits."}
     )
+    accept_smaller_pool: bool = field(
+        default=False,
+        metadata={"help": "Start jobs even while over a third of the operators is offline, which helps colluders."},
+    )
     files: list[str] = field(
         default_factory=list,
         metadata=_describe_list("PATH", "Files or directories to send with every job, besides its inputs."),

@@ -9,7 +9,7 @@ own requester, and an operator is excluded only if its results differ much more 
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Literal
 
 import msgspec
@@ -31,6 +31,8 @@ OUTLIER_MS = GATE // RECOVERY_PER_DAY * DAY_MS
 """An outlier is excluded for as long as an operator with a wrong result."""
 VOTES_MAX = 200
 """At this many votes an operator's counts are halved, so that a long honest past does not hide recent cheating."""
+ACCUSERS_MAX = 22
+"""This many accusers are believed in any network. They are more than a third of a full roster."""
 
 
 class Experience(msgspec.Struct, frozen=True):
@@ -58,9 +60,14 @@ class VoteHistory(msgspec.Struct, frozen=True):
     votes: int = 0
     dissents: int = 0
     last_dissent_ms: int = 0
+    accusers: tuple[str, ...] = ()
+    """Up to `ACCUSERS_MAX` of the operators that have outvoted this one. Releases before 0.7.1 did not store them."""
 
-    def after(self, lesson: Lesson, now_ms: int) -> VoteHistory:
-        """Return the history with one more job. A `wrong` result only counts as a dissent, since it may be honest."""
+    def after(self, lesson: Lesson, now_ms: int, winners: Sequence[str] = ()) -> VoteHistory:
+        """Return the history with one more job, in which `winners` gave the accepted result.
+
+        A `wrong` result only counts as a dissent, since it may be honest.
+        """
         if lesson == "failed":
             return msgspec.structs.replace(self, experience=self.experience.after(lesson, now_ms))
         differs = lesson == "wrong"
@@ -70,6 +77,7 @@ class VoteHistory(msgspec.Struct, frozen=True):
             votes=self.votes // divisor + 1,
             dissents=self.dissents // divisor + differs,
             last_dissent_ms=now_ms if differs else self.last_dissent_ms,
+            accusers=tuple(sorted({*self.accusers, *winners}))[:ACCUSERS_MAX] if differs else self.accusers,
         )
 
 
@@ -85,6 +93,8 @@ def score_histories(histories: Mapping[str, VoteHistory], now_ms: int) -> dict[s
     def is_outlier(own: VoteHistory) -> bool:
         if own.dissents < DISSENTS_MIN or now_ms >= own.last_dissent_ms + OUTLIER_MS:
             return False
+        if 0 < len(own.accusers) < ACCUSERS_MAX and not is_dissent_proven(len(own.accusers), len(histories)):
+            return False
         other_votes = votes - own.votes
         # An excluded operator casts no votes, so after an unlucky start its rate of dissent would never fall. It
         # therefore counts as having voted at least as often as the average of the others.
@@ -96,7 +106,7 @@ def score_histories(histories: Mapping[str, VoteHistory], now_ms: int) -> dict[s
 
 
 def is_dissent_proven(accusers: int, operators: int) -> bool:
-    """Return whether an outvoted operator may be left out of votes, if `accusers` different operators have outvoted it.
+    """Return whether an outvoted operator may be left out of jobs, if `accusers` different operators have outvoted it.
 
     Colluders who win a vote make an honest member look wrong. Each such exclusion would raise their odds of winning the
     next one, so the accusers must be more than a third of all `operators`.

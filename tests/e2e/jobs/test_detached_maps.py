@@ -143,7 +143,7 @@ def test_a_retry_changes_only_limits_and_the_odds_are_printed(capfd, monkeypatch
     monkeypatch.setattr("quorate.client.functions.detached_maps.COLLUDERS_PER_MILLE", 1000)
     Path("table.txt").write_text("first")
     calls = locate.options(files=["table.txt"]).spawn_map([0])
-    assert "operators collude, a result is wrong in" in capfd.readouterr().err
+    assert "operators collude, all results can be wrong" in capfd.readouterr().err
     with pytest.raises(errors.InvalidField, match="can change only"):
         calls.retry(seed=7)
     assert (list(calls.retry(hours=2, memory_mib=512).failed()), len(calls.jobs)) == ([0], 2)

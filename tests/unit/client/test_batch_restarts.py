@@ -27,11 +27,11 @@ from quorate.client.batches.records import (
     open_batch,
 )
 from quorate.client.batches.starting import claim_batch, start_batch
-from quorate.client.batches.terms import REDRAWS_MAX
 from quorate.client.drafting.defaults import QUORUM
 from quorate.client.each.file_drafts import digest_settings, find_files
 from quorate.client.each.file_results import open_results
 from quorate.client.results.array_elements import Element
+from quorate.verify.patient_odds import REDRAWS_MAX
 
 ORDER = BatchOrder(
     name="fit",

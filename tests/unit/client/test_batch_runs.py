@@ -17,7 +17,7 @@ from quorate.cli.jobs import batch_commands
 from quorate.cli.jobs.each_run import draft_each
 from quorate.cli.options.job_options import JobOptions
 from quorate.client.batches.records import Batch, BatchProgress, BatchRun, open_batch
-from quorate.client.batches.terms import REDRAWS_MAX, read_vote_terms
+from quorate.client.batches.terms import read_vote_terms
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import QUORUM, Fitted
 from quorate.client.each.batch_runs import BatchRuns
@@ -26,6 +26,8 @@ from quorate.client.each.file_results import open_results
 from quorate.client.keys.keyring import Keyring
 from quorate.client.results.array_elements import Element
 from quorate.model.network import NEW_NETWORK_LIMITS
+from quorate.model.units import DAY_MS
+from quorate.verify.patient_odds import REDRAWS_MAX
 
 PRICE_MICRO = 400
 STEPS_MAX = 50
@@ -48,6 +50,7 @@ class FakeClient:
         ]
         self.jobs: dict[str, str] = {}
         """The id of each job, by its idempotency key."""
+        self.shunned: list[tuple[str, ...]] = []
         self._lost = lost
         self._polled: set[str] = set()
 
@@ -60,6 +63,7 @@ class FakeClient:
         return Fitted(draft, SimpleNamespace(error="", offers=self.pool, removed=(), replicas=4, risk=risk, **prices))
 
     def submit(self, draft: Draft, key: str) -> str:
+        self.shunned.append(draft.demands.shunned)
         self.jobs[key] = f"{len(self.jobs):064x}"
         return self.jobs[key]
 
@@ -69,7 +73,14 @@ class FakeClient:
         vote = {"replicas": 4, "replied": 0, "away": 0, "agreed": 3, "round": 1, "has_split_vote": False, "detail": ""}
         stage = {"state": "ended" if ended else "running", "ended": ended, "settled": ended, "needs_wraps": False}
         price = {"paid_micro": PRICE_MICRO, "price_max_micro": PRICE_MICRO}
-        return SimpleNamespace(job=job, error=error, output_media="", elements=1, **price, **vote, **stage)
+        return SimpleNamespace(
+            job=job, error=error, output_media="", elements=1, elapsed_ms=DAY_MS, **price, **vote, **stage
+        )
+
+    def explain(self, job: str) -> SimpleNamespace:
+        """Operator `c` has not started."""
+        members = [SimpleNamespace(node=name, round=1, said="ack" if name == "c" else "commit") for name in "abcd"]
+        return SimpleNamespace(round=1, members=members, ranking=self.pool)
 
     def wait_settled(self, job: str, timeout_s: float | None = None) -> SimpleNamespace:
         return self.status(job)
@@ -124,6 +135,18 @@ def test_a_run_gets_only_as_many_draws_as_its_odds_include(batch):
     client = FakeClient(lost=range(100))
     progress = feed(batch, client, runs=1)
     assert (len(client.jobs), progress.failed) == (1 + REDRAWS_MAX, 1)
+
+
+def test_an_operator_that_has_held_a_job_is_named_and_left_out_also_after_a_restart(batch, monkeypatch):
+    client = FakeClient(lost=[0])
+    progress = feed(batch, client, runs=1)
+    assert client.shunned == [(), ("c",)]
+    assert progress.notes[0].startswith("a job waited a day for c, so later draws leave them out")
+
+    batch.record_key([0], "", 0)
+    monkeypatch.setattr(batch, "begin", lambda order, runs: None)  # only the feeder starts again
+    feed(batch, client, runs=1)
+    assert client.shunned[2:] == [("c",)]
 
 
 def test_a_price_that_an_earlier_feeder_has_stored_counts_once(batch, monkeypatch):

@@ -7,7 +7,9 @@ from types import SimpleNamespace
 import pytest
 
 from quorate import errors
+from quorate.client.batches.operator_pool import OperatorPool, was_held
 from quorate.client.functions.pacer import Pacer
+from quorate.jobs.requester.state import GAVE_UP, LATE
 from quorate.market.matching import Removal
 from quorate.model.responses.views import DISAGREE
 from quorate.model.units import DAY_MS, HOUR_MS
@@ -27,7 +29,7 @@ def quote(numbers, rule="experience"):
 
 
 def pacer(run_ms=HOUR_MS):
-    return Pacer([f"o{number}" for number in range(6)], 4, 4, run_ms)
+    return Pacer(OperatorPool([f"o{number}" for number in range(6)], 4), 4, run_ms)
 
 
 def job(**facts):
@@ -52,26 +54,26 @@ def test_fewer_runs_wait_if_one_may_take_a_day():
 def test_nothing_starts_while_the_pool_is_too_thin_for_the_quoted_odds():
     rules = pacer()
     assert rules.count_room(pool(*[4] * 6, away=3), []) == 0
-    assert rules.shortage == "only 3 operators are online, and the quoted odds need 4"
-    assert (rules.count_room(pool(*[4] * 6, away=2), []), rules.shortage) == (7, "")
+    assert rules.pool.shortage == "only 3 operators are online, and the quoted odds need 4"
+    assert (rules.count_room(pool(*[4] * 6, away=2), []), rules.pool.shortage) == (7, "")
 
 
 def test_an_operator_that_is_excluded_does_not_make_up_for_an_absent_one():
-    rules = Pacer([f"o{number}" for number in range(12)], 8, 4, HOUR_MS)
+    rules = Pacer(OperatorPool([f"o{number}" for number in range(12)], 8), 4, HOUR_MS)
     assert rules.count_room(pool(*[4] * 12, away=4), [])
-    rules.observe_quote(quote(range(4, 12)))
+    rules.pool.observe_quote(quote(range(4, 12)))
     with pytest.raises(errors.CohortTooLarge, match="only 7 operators can be drawn, and the quoted odds need 8"):
-        rules.observe_quote(quote(range(5, 12)))
+        rules.pool.observe_quote(quote(range(5, 12)))
     rules.count_room(pool(*[4] * 12), [])
-    rules.observe_quote(quote(range(7, 12)))  # nobody is absent, so waiting would not help
+    rules.pool.observe_quote(quote(range(7, 12)))  # nobody is absent, so waiting would not help
 
 
 @pytest.mark.parametrize(("rule", "error"), [("price", errors.UnaffordableJob), ("bond", errors.CohortTooLarge)])
 def test_operators_that_are_left_out_for_another_reason_count_as_absent(rule, error):
-    rules = Pacer([f"o{number}" for number in range(12)], 8, 4, HOUR_MS)
+    rules = Pacer(OperatorPool([f"o{number}" for number in range(12)], 8), 4, HOUR_MS)
     assert rules.count_room(pool(*[4] * 12), [])
     with pytest.raises(error, match="only 4 operators can be drawn, and the quoted odds need 8"):
-        rules.observe_quote(quote(range(4), rule))
+        rules.pool.observe_quote(quote(range(4), rule))
 
 
 @pytest.mark.parametrize(
@@ -90,3 +92,41 @@ def test_operators_that_are_left_out_for_another_reason_count_as_absent(rule, er
 )
 def test_which_runs_get_a_fresh_draw(view, redraws, expected):
     assert pacer().may_draw_again(view, redraws) is expected
+
+
+def explain(*said):
+    """Return the explanation of a job in whose second round operator `n` has said `said[n]`."""
+    members = [SimpleNamespace(node=f"n{at}", round=2, said=word) for at, word in enumerate(said)]
+    members.append(SimpleNamespace(node="n11", round=1, said="ack"))
+    ranking = [SimpleNamespace(node=f"n{at}", operator=f"o{at}") for at in range(12)]
+    return SimpleNamespace(round=2, members=members, ranking=ranking)
+
+
+def test_only_members_that_never_started_have_held_a_job():
+    operators = OperatorPool([], 0)
+    operators.observe_held_job(explain("commit", "ack", "started", GAVE_UP, "nothing", LATE))
+    assert operators.holders == ("o1", "o3", "o4")
+
+
+@pytest.mark.parametrize(
+    ("error", "hours", "expected"),
+    [
+        ("TransferTimeout", 24, True),
+        ("TransferTimeout", 18, True),
+        ("TransferTimeout", 1, False),
+        ("RunTimeout", 24, False),
+    ],
+)
+def test_a_short_wait_or_a_long_run_is_not_held_against_anybody(error, hours, expected):
+    assert was_held(job(error=error, elapsed_ms=hours * HOUR_MS)) is expected
+
+
+def test_the_latest_holders_are_left_out_but_two_thirds_remain():
+    operators = OperatorPool([f"o{number}" for number in range(12)], 8, holders=["o5", "o6", "o7", "o1"])
+    operators.observe_held_job(explain("ack", "ack", "commit", "commit"))
+    operators.observe_quote(quote(range(12)))
+    assert operators.list_left_out() == ["o0", "o1", "o5", "o6"]
+    operators.observe_quote(quote(range(1, 11), "unreachable"))
+    assert operators.list_left_out() == ["o1", "o5"]
+    operators.observe_quote(quote(range(8), "unreachable"))
+    assert operators.list_left_out() == []

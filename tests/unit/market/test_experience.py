@@ -38,3 +38,12 @@ def test_a_long_honest_past_hides_no_lies_and_failures_are_no_dissent() -> None:
         liar = liar.after(lesson, 0)
     scores = score_histories({"liar": liar, "a": honest, "b": honest, "slow": honest.after("failed", 0)}, 0)
     assert scores == {"liar": 0, "a": 10_000, "b": 10_000, "slow": 9_000}
+
+
+def test_a_third_of_the_operators_cannot_make_an_outlier_of_another() -> None:
+    others = dict.fromkeys("abcdefghijk", VoteHistory(votes=60))
+    victim = VoteHistory(votes=60)
+    for _ in range(10):
+        victim = victim.after("wrong", 0, ["a", "b", "c"]).after("wrong", 0, ["a", "b", "d"]).after("good", 0, ["e"])
+    assert score_histories({"victim": victim, **others}, 0)["victim"] >= STRANGER
+    assert score_histories({"victim": victim.after("wrong", 0, ["a", "b", "e"]), **others}, 0)["victim"] == 0

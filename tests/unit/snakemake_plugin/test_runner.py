@@ -37,7 +37,7 @@ class ScriptedRunner(runner.Runner):
         if self.shortages:
             self.shortages -= 1
             raise errors.CohortTooLarge("too few providers")
-        return SimpleNamespace(hold="usual"), SimpleNamespace(escrow_micro=ESCROW_MICRO)
+        return SimpleNamespace(hold="usual"), SimpleNamespace(escrow_micro=ESCROW_MICRO, replicas=1)
 
     def submit(self, draft: object, key: str) -> str:
         self.keys.append(key)

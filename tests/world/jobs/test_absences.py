@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace as replace_fields
 
 import pytest
 from msgspec.structs import replace
@@ -213,7 +214,7 @@ def test_a_job_of_seconds_replaces_every_member_that_drops_out():
     play(story, providers=9)
 
 
-def test_colluders_who_lie_only_when_they_win_get_no_honest_operator_excluded_from_votes():
+def test_colluders_who_lie_only_when_they_win_get_no_honest_operator_excluded():
     colluders, captured = {"operator-0", "operator-1", "operator-2"}, {}
 
     class Cunning(Guests):
@@ -236,7 +237,9 @@ def test_colluders_who_lie_only_when_they_win_get_no_honest_operator_excluded_fr
         assert world.nodes[0].role.experience.score(victim, "wasm") == 0
         assert victim in {offer.operator for offer in (await client.quote(vote())).offers}
         alone = Job.builder().wasm(PROGRAM).public_input(b"").proof("trust").build()
-        assert victim not in {offer.operator for offer in (await client.quote(alone)).offers}
+        assert victim in {offer.operator for offer in (await client.quote(alone)).offers}
+        check = replace_fields(alone, demands=replace(alone.demands, shunned=("operator-0",)))  # as in a spot check
+        assert victim in {offer.operator for offer in (await client.quote(check)).offers}
 
     cast = Cast(
         providers=9,

@@ -9,6 +9,7 @@ from queue import SimpleQueue
 from threading import Thread
 from types import SimpleNamespace
 
+from quorate.client.batches.operator_pool import OperatorPool
 from quorate.client.batches.terms import read_vote_terms
 from quorate.client.blocking import Quorate
 from quorate.client.blocking_methods import Blocking
@@ -56,7 +57,8 @@ class DraftBatch(PartWindow):
 
     def __init__(self, drafts, quote):
         terms = read_vote_terms(Fitted(drafts[0], quote))
-        pacer = Pacer(terms["operators"], terms["operators_min"], terms["proof"].replicas, drafts[0].limits.run_ms)
+        pool = OperatorPool(terms["operators"], terms["operators_min"])
+        pacer = Pacer(pool, terms["proof"].replicas, drafts[0].limits.run_ms)
         parts = [Part([place]) for place in range(len(drafts))]
         super().__init__(parts, MapProgress("batch", len(drafts), has_parts=True), pacer)
         self.places, self.outputs = {}, {}
@@ -65,10 +67,11 @@ class DraftBatch(PartWindow):
 
     def _start(self, compute):
         part = self._waiting[0]
-        self.pacer.observe_quote(compute.quote(self._drafts[part.places[0]]))
-        job = compute.submit(self._drafts[part.places[0]])
+        draft = self._drafts[part.places[0]]
+        self.pacer.pool.observe_quote(compute.quote(draft))
+        job = compute.submit(self.pacer.pool.leave_out_holders(draft))
         self.places[job] = part.places[0]
-        return StartedPart(part, self._drafts[part.places[0]], job)
+        return StartedPart(part, draft, job)
 
     def _read(self, compute, started, result):
         return result.decrypt()
@@ -84,7 +87,7 @@ class DraftBatch(PartWindow):
 
 
 async def feed_batch(client, drafts, quote):
-    """Run the drafts as a batch, and return the index of each job's draft."""
+    """Run the drafts as a batch, and return that."""
     batch = DraftBatch(drafts, quote)
     await run_blocking(client, batch.feed)
-    return batch.places
+    return batch

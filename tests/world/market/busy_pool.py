@@ -31,6 +31,7 @@ from tests.world.simulation.town import Cast
 from tests.world.simulation.world import World, play
 
 from quorate import Job
+from quorate.client.batches import operator_pool
 from quorate.client.draft import Draft, ResourceLimits
 from quorate.crypto.wrapping import WRAP_OVERHEAD, SealKey
 from quorate.execute.engine import Execution, Task
@@ -195,6 +196,10 @@ async def submit_at_once(client: Any, drafts: list[Draft]) -> dict[str, int]:
     return {job: place for place, job in enumerate(await client.submit_many(drafts))}
 
 
+async def submit_as_batch(client: Any, drafts: list[Draft], quote: Any) -> dict[str, int]:
+    return (await feed_batch(client, drafts, quote)).places
+
+
 def run_sweep(sweep: Sweep) -> Figures:
     record, dice, found = Record(), Random(sweep.seed), []
     inputs = [b"long %d job %d" % (dice.uniform(0.75, 1.25) * WORK_S, number) for number in range(sweep.jobs)]
@@ -207,7 +212,7 @@ def run_sweep(sweep: Sweep) -> Figures:
         churn = [asyncio.ensure_future(come_and_go(world, name, record)) for name in desktops]
         drafts = [draft(given, sweep) for given in inputs]
         quote = await client.quote(drafts[0], 1000 * len(COLLUDERS) // len(MACHINES))
-        sending = feed_batch(client, drafts, quote) if sweep.is_batch else submit_at_once(client, drafts)
+        sending = submit_as_batch(client, drafts, quote) if sweep.is_batch else submit_at_once(client, drafts)
         places, short = await asyncio.gather(sending, submit_short_jobs(world, sweep))
         long = list(places)
         while not all(state.ended_ms for state in states_of(world, [*long, *short])):
@@ -317,6 +322,7 @@ def scaled_limits() -> Iterator[None]:
         (absences, "TRANSFER_MS"),
         (lease, "QUICK_START_MS"),
         (timeouts, "TRANSFER_MS"),
+        (operator_pool, "HOLD_MS"),
     )
     with ExitStack() as patches:
         for module, name in limits:

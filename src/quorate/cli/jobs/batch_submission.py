@@ -21,6 +21,15 @@ from quorate.cli.options.job_options import JobOptions
 from quorate.cli.options.option_checks import list_typed
 from quorate.cli.terminal import foreground, render
 from quorate.client.batches import batch_process
+from quorate.client.batches.quoted_odds import (
+    SEGMENTS_ADD_UP,
+    BatchOdds,
+    ChainOdds,
+    describe_batch_odds,
+    describe_chain_odds,
+    describe_safer_vote,
+    describe_too_few,
+)
 from quorate.client.batches.records import (
     ID_CHARACTERS,
     UNDER_WAY,
@@ -32,19 +41,12 @@ from quorate.client.batches.records import (
     open_batch,
 )
 from quorate.client.batches.starting import claim_batch, start_batch
-from quorate.client.batches.terms import (
-    COLLUDERS_PER_MILLE,
-    ChainOdds,
-    compute_batch_most_micro,
-    compute_most_micro,
-    compute_worst_ppb,
-    describe_odds,
-    read_vote_terms,
-)
+from quorate.client.batches.terms import compute_batch_most_micro, compute_most_micro, read_vote_terms
 from quorate.client.blocking import connect
 from quorate.client.chains.chain_runs import list_emptied_runs, require_same_terms, store_terms, with_proof
 from quorate.client.chains.rules import COUNT_STEPS, FUEL_FIRST, KEPT_PACKAGES, start_chain
 from quorate.client.chains.store import Chain, list_chains
+from quorate.client.client import COLLUDERS_PER_MILLE
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, Fitted, needs_fuel_first
 from quorate.client.each.file_drafts import FileDrafts, find_files
@@ -52,6 +54,7 @@ from quorate.client.each.file_results import open_results
 from quorate.client.records.draft_origin import image_as_data
 from quorate.crypto.digests import digest
 from quorate.market.amount_formatting import in_credits
+from quorate.model.responses.views import Risk
 from quorate.model.runs.step_array import ELEMENTS_FOLDER
 from quorate.model.units import MicroCredits
 from quorate.verify.methods import OWN
@@ -121,7 +124,7 @@ def submit_batch(words: Sequence[str], options: JobOptions, wanted: BatchOptions
             image=drafts.image,
         )
         if not output.json:
-            announce(fitted)
+            announce(fitted, len(runs))
         if asked.segment:
             with connect() as compute:
                 store_terms(compute, batch, asked, fitted.draft, () if wanted.force else {*drafts.names} - emptied)
@@ -186,8 +189,8 @@ def _require_own_directory(batch: Batch, results: Path) -> None:
             raise errors.WorldError(f"batch {other.id} is writing its results to {results}/", field="out", fix=fix)
 
 
-def announce(fitted: Fitted) -> None:
-    """Print who can read the files, what one run can cost, and the odds of a wrong result."""
+def announce(fitted: Fitted, runs: int) -> None:
+    """Print who can read the files, what one run can cost, and the odds of wrong results among this many `runs`."""
     usual = dataclasses.replace(fitted.draft, hold="usual", budget_micro=MicroCredits(BUDGET_DEFAULT_MICRO))
     run_summary.announce(usual, fitted.quote)
     if not run_summary.limit_matters(usual):
@@ -198,12 +201,19 @@ def announce(fitted: Fitted) -> None:
         render.note_field("here", STAYS_HERE)
     if fitted.draft.hold == "shrunk":
         render.note_field("note", LOW_BALANCE)
-    if fitted.quote.risk and (line := describe_odds(fitted.quote.risk)):
-        render.note_field("odds", f"for each segment: {line}" if usual.segment else line)
+    risk = fitted.quote.risk
+    if risk and (line := _describe_odds(risk, runs, are_chains=bool(usual.segment))):
+        render.note_field("odds", line)
+    if advice := describe_safer_vote(risk):
+        render.note_field("safer", advice)
     if usual.segment and usual.proof.replicas > 1:
         render.note_field("note", COUNT_STEPS)
     if needs_fuel_first(usual):
         render.note_field("note", FUEL_FIRST)
+
+
+def _describe_odds(risk: Risk, runs: int, *, are_chains: bool) -> str:
+    return describe_chain_odds(risk) if are_chains else describe_batch_odds(risk, runs)
 
 
 def _draft_largest(drafts: FileDrafts) -> Draft:
@@ -275,17 +285,20 @@ def quote_batch(words: Sequence[str], options: JobOptions, pattern: str, share: 
     are_chains = options.checkpoint_exit_code is not None
     most_micro = options.budget or compute_batch_most_micro(count, compute_most_micro(quote), are_chains=are_chains)
     if output.json:
-        worst_ppb = compute_worst_ppb(quote.risk) if quote.risk else None
-        totals = {"runs": count, "most_micro": most_micro, "worst_wrong_ppb": worst_ppb}
-        chain = {"chain": ChainOdds.of(quote)._asdict()} if are_chains else {}
+        totals = {"runs": count, "most_micro": most_micro} | BatchOdds.of(quote.risk, count)._asdict()
+        chain = {}
+        if are_chains:  # the length of a chain is not known, so no count of wrong runs holds
+            totals |= {"wrong_runs": None, "thin_wrong_runs": None}
+            chain = {"chain": ChainOdds.of(quote.risk)._asdict()}
         render.say_json(msgspec.structs.asdict(quote) | {"batch": totals} | chain | image_as_data(drafts.image))
         return 0
     render.say_field("batch", f"{render.plural(count, 'run')}, at most {in_credits(most_micro, rough=True)} together")
     render.say_field("each", run_summary.price_line(quote))
     render.say_field("who sees", " ".join(sentence.removesuffix(".") + "." for sentence in quote.who_sees))
     if risk := quote.risk:
-        too_few = f"{risk.colluders} of the {risk.operators} operators cannot get a wrong result accepted"
-        render.say_field("odds", describe_odds(risk) or too_few)
+        render.say_field("odds", _describe_odds(risk, count, are_chains=are_chains) or describe_too_few(risk))
+    if advice := describe_safer_vote(risk):
+        render.say_field("safer", advice)
     if are_chains:
-        render.say_field("chain", ChainOdds.of(quote).describe())
+        render.say_field("chain", SEGMENTS_ADD_UP)
     return 0

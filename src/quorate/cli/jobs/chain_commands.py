@@ -27,7 +27,6 @@ from quorate.cli.terminal.transfer_display import TransferDisplay
 from quorate.client.batches import batch_process
 from quorate.client.batches.records import ID_CHARACTERS, Batch, BatchRun, find_batch, list_batches, open_batch
 from quorate.client.batches.starting import claim_batch, start_batch
-from quorate.client.batches.terms import COLLUDERS_PER_MILLE
 from quorate.client.blocking import connect
 from quorate.client.chains import rules
 from quorate.client.chains.chain_runs import (
@@ -39,6 +38,7 @@ from quorate.client.chains.chain_runs import (
 )
 from quorate.client.chains.local_chains import open_local_chain, run_segments
 from quorate.client.chains.store import Chain
+from quorate.client.client import COLLUDERS_PER_MILLE
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import needs_fuel_first
 from quorate.client.drafting.unsent_files import RunAgain
@@ -47,6 +47,7 @@ from quorate.client.local.missing_file_reruns import RunAllowance
 from quorate.client.local.places import Place
 from quorate.client.local.run_errors import error_of
 from quorate.client.results.array_elements import Element
+from quorate.client.results.remarks import split_off_remarks
 from quorate.client.results.result_files import save_files
 from quorate.crypto.digests import digest
 
@@ -133,7 +134,7 @@ class ChainCommand:
                 return batch_submission.describe_running(batch, self.options, is_same=not self.is_forced)
             fitted = batch_submission.fit_first_job(asked, COLLUDERS_PER_MILLE)
             if not self.output.json:
-                batch_submission.announce(fitted)
+                batch_submission.announce(fitted, runs=1)
             runs = batch_submission.plan_runs(batch, [run], {0}, is_forced=False) if earlier else [run]
             with connect() as compute, TransferDisplay(json=self.output.json) as display:
                 compute.report_uploads(display)
@@ -178,7 +179,7 @@ class ChainCommand:
         if self.output.json:
             render.say_json(chain_results.describe_failure(progress, error))
         else:
-            batch_commands.print_chain_notes(batch)
+            batch_commands.print_notes(batch, progress.notes)
         return ended(error, failed, where, self.output)
 
     def _show_failed_segment(self, batch: Batch, where: Destination) -> tuple[Element, ...]:
@@ -192,6 +193,8 @@ class ChainCommand:
             record, seen = rules.read_record(chain, compute.origin_of(run.job), element, self._exit_code)
             where.review(record, [seen])
             log = compute.logs(run.job)
+        if chain.exists():  # the notes of the chain have the remarks
+            log, _ = split_off_remarks(log)
         if not self.output.json:
             if log:
                 render.note(log.decode(errors="replace").removesuffix("\n"))
@@ -215,8 +218,11 @@ class ChainCommand:
             # A pipe gets the output at the end, because it could not take back that of a chain which has lacked files.
             is_live = sys.stdout.isatty() and not (where.stdout or ready.votes_on_files)
             run = partial(self._run_segment, chain, place, is_live)
-            draft, ran, joined = run_segments(chain, ready, packages, self._exit_code, run, where.review)
-            error = error_of(draft, ran.elements, ran.logs[0], chain.batch.folder)
+            try:
+                draft, ran, joined = run_segments(chain, ready, packages, self._exit_code, run, where.review)
+            finally:
+                batch_commands.print_segment_notes(chain.batch)
+            error = error_of(draft, (joined.element,), ran.logs[0], chain.batch.folder)
             if error and draft.segment > 1:
                 # Its files may be half written, and in the user's directory they would become a new chain's inputs.
                 folder = chain.folder / "failed"
@@ -236,6 +242,7 @@ class ChainCommand:
         return ended(error, ran.elements, where, self.output)
 
     def _run_segment(self, chain: Chain, place: Place, is_live: bool, draft: Draft) -> RanHere:
+        batch_commands.print_segment_notes(chain.batch)
         is_timed = "run_ms" not in draft.left_open
         if draft.segment == 1 and is_timed and needs_fuel_first(draft) and not self.output.json:
             render.note_field("note", rules.FUEL_FIRST)
@@ -243,5 +250,5 @@ class ChainCommand:
         work = partial(arun_here, draft, None, place=place, destination=chain.batch.folder)
         ran = run_with_live_output(work, live, self.output)
         if not self.output.json:
-            live.finish(ran.elements[0].written if is_live else b"", ran.logs[0])
+            live.finish(ran.elements[0].written if is_live else b"", ran.logs[0], with_remarks=False)
         return ran

@@ -103,7 +103,7 @@ async def unused_channel(client: Client, fitted: Fitted) -> str:
 
 async def print_quote_of(client: Client, draft: Draft, share: int, details: bool, output: OutputOptions) -> int:
     """Print the quote of a draft, and return the exit code. `share` is the share of colluders, in thousandths."""
-    from quorate.client.batches.terms import ChainOdds
+    from quorate.client.batches.quoted_odds import SEGMENTS_ADD_UP, ChainOdds, describe_chain_odds
     from quorate.client.drafting.defaults import list_build_times_ms
 
     fitted = draft = await client.lanes.chosen(draft)
@@ -125,7 +125,7 @@ async def print_quote_of(client: Client, draft: Draft, share: int, details: bool
         )
     if output.json:
         facts = client.sender_facts() | (draft.origin.runtime_as_data() if draft.origin else {})
-        facts |= {"chain": ChainOdds.of(found)._asdict()} if draft.segment else {}
+        facts |= {"chain": ChainOdds.of(found.risk)._asdict()} if draft.segment else {}
         render.say_json(asdict(found) | facts | ({"build_ms_max": sum(builds_ms)} if builds_ms else {}))
     elif details:
         print_quote(found, as_friend=is_favour(draft), kind=draft.program.kind)
@@ -133,7 +133,9 @@ async def print_quote_of(client: Client, draft: Draft, share: int, details: bool
         print_short_quote(found, as_friend=is_favour(draft))
     error = refusal(found)
     if draft.segment and not (error or output.json):
-        render.say_field("chain", ChainOdds.of(found).describe())
+        render.say_field("chain", SEGMENTS_ADD_UP)
+        if found.risk and (line := describe_chain_odds(found.risk)):
+            render.say_field("", line)
     if error is None or output.json:
         return 0 if error is None else exit_code(error)
     raise error

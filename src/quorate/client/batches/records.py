@@ -21,6 +21,7 @@ from quorate.api.error_codes import error_named, problem_of
 from quorate.client.formatting.units import age, plural
 from quorate.client.keys.keyring import keyring_of
 from quorate.client.records.draft_origin import PulledImage
+from quorate.client.results.remarks import Remark, describe_remark
 from quorate.client.wall_clock import now_ms
 from quorate.files.file_formatting import some
 from quorate.files.private import lack_of_room, make_private_folder
@@ -45,6 +46,10 @@ CREATE TABLE IF NOT EXISTS runs (
     element INTEGER NOT NULL, redraws INTEGER NOT NULL, job TEXT NOT NULL, error BLOB
 );
 """
+REMARKS_SCHEMA = """
+CREATE TABLE IF NOT EXISTS remarks (run TEXT NOT NULL, kind TEXT NOT NULL, line TEXT NOT NULL, PRIMARY KEY (run, kind))
+"""
+"""A batch gets this table with its first remark. Those of release 0.7.0 and earlier never have it."""
 
 RunState = Literal["waiting", "running", "done", "failed"]
 BatchState = Literal["starting", "running", "ended", "stopped", "cancelled"]
@@ -130,7 +135,8 @@ class BatchRun(NamedTuple):
 
 class Activity(msgspec.Struct, frozen=True):
     """What the feeder is doing. `waits_for` says why it starts no job now, and `error` why it has stopped for good.
-    `notes` are remarks about the results. `done_before` runs were done at `submitted_ms`."""
+    `notes` are remarks about the results. `done_before` runs were done at `submitted_ms`. The operators in `holders`
+    have held a job for a day."""
 
     state: BatchState
     submitted_ms: int
@@ -138,6 +144,16 @@ class Activity(msgspec.Struct, frozen=True):
     waits_for: str = ""
     error: StoredError | None = None
     notes: tuple[str, ...] = ()
+    holders: tuple[str, ...] = ()
+
+    def list_notes(self) -> list[str]:
+        if not self.holders:
+            return list(self.notes)
+        note = (
+            f"a job waited a day for {some(sorted(self.holders))}, so later draws leave them out while two thirds of "
+            "the operators remain; the quoted odds with a third absent cover that"
+        )
+        return [note, *self.notes]
 
 
 class ChainProgress(msgspec.Struct, frozen=True):
@@ -162,7 +178,10 @@ class ChainProgress(msgspec.Struct, frozen=True):
 
 
 class BatchProgress(msgspec.Struct, frozen=True, kw_only=True):
-    """The state of a batch, as commands and the dashboard show it. `ends_ms` is an estimate, or None."""
+    """The state of a batch, as commands and the dashboard show it. `ends_ms` is an estimate, or None.
+
+    A batch that has stopped may have left `unsettled_jobs` behind, whose prices `paid_micro` does not include yet.
+    """
 
     batch: str
     name: str
@@ -182,6 +201,7 @@ class BatchProgress(msgspec.Struct, frozen=True, kw_only=True):
     notes: tuple[str, ...]
     function: str = ""
     chain: ChainProgress | None = None
+    unsettled_jobs: int = 0
 
     @property
     def is_over(self) -> bool:
@@ -196,6 +216,8 @@ class Batch:
         self.id = folder.name
         self.home = (home or home_folder()).absolute()
         """The Quorate home directory whose keys and node the batch uses."""
+        self.printed_notes: set[str] = set()
+        """The notes that the command which has opened the batch has printed so far."""
 
     @contextlib.contextmanager
     def transaction(self) -> Iterator[sqlite3.Connection]:
@@ -220,8 +242,7 @@ class Batch:
         if not (self.folder / DATABASE).exists():
             return False
         with self.transaction() as database:
-            has_table = database.execute("SELECT 1 FROM sqlite_master WHERE name = 'facts'").fetchone()
-            return bool(has_table and database.execute("SELECT 1 FROM facts").fetchone())
+            return _has_table(database, "facts") and bool(database.execute("SELECT 1 FROM facts").fetchone())
 
     def begin(self, order: BatchOrder, runs: Sequence[BatchRun]) -> None:
         """Store the order and its runs in place of any earlier ones. Earlier payments still count."""
@@ -284,6 +305,36 @@ class Batch:
         with self.transaction() as database:
             return bool(database.execute("INSERT OR IGNORE INTO payments VALUES (?, ?)", (job, paid_micro)).rowcount)
 
+    def list_unsettled_runs(self) -> list[BatchRun]:
+        """Return the runs that have a job, or may have one, whose price is not recorded."""
+        query = """SELECT * FROM runs WHERE state IN ('waiting', 'running') AND key != ''
+            AND job NOT IN (SELECT job FROM payments)"""
+        with self.transaction() as database:
+            return [BatchRun(*row) for row in database.execute(query)]
+
+    def record_remarks(self, place: int, remarks: Sequence[Remark]) -> None:
+        """Record the remarks on the run with this index, in place of those on its earlier result."""
+        with self.transaction() as database:
+            if not (remarks or _has_table(database, "remarks")):
+                return
+            database.execute(REMARKS_SCHEMA)
+            (run,) = database.execute("SELECT digest FROM runs WHERE place = ?", (place,)).fetchone()
+            database.execute("DELETE FROM remarks WHERE run = ?", (run,))
+            database.executemany("REPLACE INTO remarks VALUES (?, ?, ?)", ((run, r.kind, str(r)) for r in remarks))
+
+    def read_remarks(self) -> list[tuple[int, str]]:
+        """Return the index of the run and the line of each remark."""
+        return self._select_remarks("SELECT place, line FROM runs JOIN remarks ON run = digest")
+
+    def _summarize_remarks(self) -> list[str]:
+        # With MIN, SQLite takes the other columns from the row that has the minimum.
+        query = "SELECT MIN(place), file, COUNT(*), line FROM runs JOIN remarks ON run = digest GROUP BY kind"
+        return [describe_remark(file, count, line) for _, file, count, line in self._select_remarks(query)]
+
+    def _select_remarks(self, query: str) -> list[Any]:
+        with self.transaction() as database:
+            return database.execute(query).fetchall() if _has_table(database, "remarks") else []
+
     def forget_payments(self) -> None:
         with self.transaction() as database:
             database.execute("DELETE FROM payments")
@@ -316,6 +367,8 @@ class Batch:
         waits_for = activity.waits_for
         if activity.state in UNDER_WAY and lack_of_room(self.folder, MIB):  # the feeder cannot record this itself
             waits_for = f"free space on the disk of {self.folder}"
+        notes = self.list_chain_notes() if order.checkpoint_exit_code else self._summarize_remarks()
+        unsettled = [] if activity.state in UNDER_WAY else self.list_unsettled_runs()
         return BatchProgress(
             batch=self.id,
             name=order.name,
@@ -332,9 +385,10 @@ class Batch:
             directory=order.results,
             waits_for=waits_for,
             error=activity.error,
-            notes=(*(self.list_chain_notes() if order.checkpoint_exit_code else ()), *activity.notes),
+            notes=tuple(dict.fromkeys((*notes, *activity.list_notes()))),
             function=order.function,
             chain=self._read_chain_progress(order, activity, is_done=bool(done)),
+            unsettled_jobs=len({run.key for run in unsettled}),
         )
 
     def list_chain_notes(self) -> list[str]:
@@ -342,9 +396,15 @@ class Batch:
         query = "SELECT DISTINCT path FROM paths WHERE NOT is_voted ORDER BY path"
         with self.transaction() as database:
             paths = [path for (path,) in database.execute(query)]
-            notes = [note for (note,) in database.execute("SELECT MIN(note) FROM notes GROUP BY cause ORDER BY cause")]
+        notes = list(self.read_segment_notes().values())
         note = f"these files do not pass on to the next segment, because no --vote-on matches them: {some(paths)}"
         return [note, *notes] if paths else notes
+
+    def read_segment_notes(self) -> dict[str, str]:
+        """Return the first note of each cause, oldest first. Later segments change none, so they can be shown early."""
+        query = "SELECT MIN(rowid), cause, note FROM notes GROUP BY cause ORDER BY 1"
+        with self.transaction() as database:
+            return {cause: note for _, cause, note in database.execute(query)}
 
     def _read_chain_progress(self, order: BatchOrder, activity: Activity, *, is_done: bool) -> ChainProgress | None:
         if not order.checkpoint_exit_code:
@@ -357,6 +417,10 @@ class Batch:
         if activity.state in UNDER_WAY:
             elapsed_ms += max(0, now_ms() - max(ended_ms, activity.submitted_ms))
         return ChainProgress(done if is_done else done + 1, done, agreed, elapsed_ms)
+
+
+def _has_table(database: sqlite3.Connection, name: str) -> bool:
+    return bool(database.execute("SELECT 1 FROM sqlite_master WHERE name = ?", (name,)).fetchone())
 
 
 def _find_folder(home: Path | None) -> Path:

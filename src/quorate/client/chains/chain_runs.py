@@ -17,7 +17,6 @@ import msgspec
 
 from quorate import errors
 from quorate.client.batches.records import Batch
-from quorate.client.batches.terms import REDRAWS_MAX
 from quorate.client.blocking import Quorate
 from quorate.client.chains import rules
 from quorate.client.chains.store import TERMS, Chain, SegmentRow, create_tables, list_chains
@@ -33,6 +32,7 @@ from quorate.client.functions.part_window import Part
 from quorate.client.keys.keyring import keyring_of
 from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import LargeContent, list_contents
+from quorate.client.results.remarks import Remark
 from quorate.client.results.result import Result
 from quorate.client.user_text.user_warnings import describe_refutation
 from quorate.crypto.segment_links import tag_input
@@ -46,6 +46,7 @@ from quorate.model.runs.workspace import RunInput
 from quorate.model.serialization.codec import decode
 from quorate.model.units import HOUR_MS
 from quorate.verify.methods import method_of
+from quorate.verify.patient_odds import REDRAWS_MAX
 
 SEGMENT_ERRORS = (
     *(errors.JobError, errors.PeerError, errors.ResultGone),
@@ -250,6 +251,7 @@ class ChainRuns(BatchRuns):
         place = started.part.places[0]
         chain = self._drafts.chains[place]
         latest = chain.find_latest()
+        runs = runs._replace(elements=[rules.accept_removed_state(chain, runs.elements[0], runs.logs[0])])
         try:
             counts = (latest and latest.job == started.job) or self._add_segment(compute, chain, runs)
         except _LostStateError as loss:
@@ -274,6 +276,9 @@ class ChainRuns(BatchRuns):
             self._results.add_note(place, line)
         return [] if counts else self._stop_chain(compute, chain, self._results.endings[place])
 
+    def _keep_remarks(self, place: int, remarks: list[Remark]) -> None:
+        """Keep none, because the chain has stored those of each segment."""
+
     def _replace_segment(self, compute: Quorate, started: StartedFiles, cause: str) -> list[Part]:
         """Give a segment whose large files are lost to other providers, as often as the printed odds allow."""
         with contextlib.suppress(errors.UnknownJob, errors.ResultGone):
@@ -290,6 +295,7 @@ class ChainRuns(BatchRuns):
         origin = compute.origin_of(result.job)
         record, seen = rules.read_record(chain, origin, element, self._order.checkpoint_exit_code)
         record.require_complete(None)
+        chain.add_notes(rules.list_loss_notes(seen, record, log, is_last=element.ok))
         if not seen.ok:
             return False
         draft = chain.read_draft()

@@ -11,6 +11,7 @@ from pathlib import Path
 import msgspec
 
 from quorate import errors
+from quorate.client.batches.operator_pool import OperatorPool
 from quorate.client.batches.records import Batch, BatchRun, RunState, StoredError
 from quorate.client.batches.terms import compute_most_micro
 from quorate.client.blocking import Quorate
@@ -21,6 +22,8 @@ from quorate.client.each.file_runs import ARRAY_FUEL, FileRuns, RunDrafts, RunRe
 from quorate.client.functions.pacer import Pacer
 from quorate.client.functions.part_window import Part
 from quorate.client.keys.keyring import keyring_of
+from quorate.client.results.remarks import Remark
+from quorate.client.results.result_files import describe_folded
 from quorate.files.private import sync_descriptor, sync_folder, world_error
 from quorate.model.units import MicroCredits
 
@@ -29,6 +32,8 @@ FEW_CREDITS = "credits: your balance covers only one job at a time"
 ARRAY_FUEL_MAX = 8 * ARRAY_FUEL
 """Runs share a job because earlier ones were short. If they are long after all, this limit ends the job within about a
 minute, and each gets its own job with its full limits."""
+LACKING_FILES = (errors.UnsentFiles, errors.BadScript)
+"""The errors for a result whose job has lacked something, which the further jobs would probably lack too."""
 SHARE_MARGIN = 2
 """A share of the budget that is this multiple of a job's highest price leaves its fuel as it is."""
 
@@ -40,8 +45,8 @@ class BatchRuns(FileRuns):
         super().__init__(drafts, results, (), lambda text: None)
         self._batch = batch
         self._order = order = batch.read_order()
-        self._pacer = Pacer(order.operators, order.operators_min, order.proof.replicas, drafts.template.limits.run_ms)
-        self.pacer = self._pacer
+        self._pool = OperatorPool(order.operators, order.operators_min, batch.read_activity().holders)
+        self.pacer = Pacer(self._pool, order.proof.replicas, drafts.template.limits.run_ms)
         self._budget_micro = order.most_micro if order.has_budget else None
         payments = batch.read_payments().values()
         self._spent_micro = sum(payments)
@@ -71,17 +76,20 @@ class BatchRuns(FileRuns):
             self._begun = begun
             self.jobs.clear()
             notes = tuple(sorted(self._noted)[:NOTES_MAX])
-            self._batch.update_activity(waits_for=self._describe_wait(), notes=notes)
-        if self._stopped_by and self._batch.list_runs(("waiting", "running"), limit=1):
+            self._batch.update_activity(waits_for=self._describe_wait(), notes=notes, holders=self._pool.holders)
+        has_unfinished = bool(self._batch.list_runs(("waiting", "running"), limit=1))
+        if self._stopped_by and (has_unfinished or isinstance(self._stopped_by, LACKING_FILES)):
             self._batch.update_activity(state="stopped", waits_for="", error=StoredError.of(self._stopped_by))
         else:
             self._batch.update_activity(state="ended", waits_for="")
 
     def _describe_wait(self) -> str:
+        if self._stopped_by:
+            return f"its last jobs, and then stops: {self._stopped_by.message}"
         if not self._waiting:
             return ""
-        if self._pacer.shortage:
-            return f"providers: {self._pacer.shortage}"
+        if self._pool.shortage:
+            return f"providers: {self._pool.shortage}"
         if self.held_by:
             return f"the next job to become possible: {self.held_by.message}"
         return FEW_CREDITS if self._is_short_of_credits else ""
@@ -120,7 +128,8 @@ class BatchRuns(FileRuns):
 
     def _fit(self, compute: Quorate, places: Sequence[int]) -> Fitted:
         fitted = super()._fit(compute, places)
-        self._pacer.observe_quote(fitted.quote)
+        self._pool.observe_quote(fitted.quote)
+        fitted = fitted._replace(draft=self._pool.leave_out_holders(fitted.draft))
         self._is_short_of_credits = fitted.draft.hold == "shrunk"
         self._next_micro = compute_most_micro(fitted.quote)
         if self._sum_bound_micro() + self._next_micro > self._order.most_micro:
@@ -167,8 +176,14 @@ class BatchRuns(FileRuns):
 
     def _collect(self, compute: Quorate, started: StartedFiles, wait_s: float) -> bool:
         lost_before = len(self.lost)
-        if not super()._collect(compute, started, wait_s):
-            return False
+        try:
+            if not super()._collect(compute, started, wait_s):
+                return False
+        except LACKING_FILES as error:  # the other jobs are paid for too, so they are still collected
+            self._add_price(started, compute.wait_settled(started.job).paid_micro)
+            self.running.remove(started)
+            self.lost.update(dict.fromkeys(started.part.places, error))
+            self._drop_waiting(self._stopped_by or error)
         # The price is recorded by now. Until the runs are too, a new process would only fetch their results again.
         lost = islice(reversed(self.lost.items()), len(self.lost) - lost_before)
         endings = self._results.endings | {place: Ending(None, error) for place, error in lost}
@@ -179,12 +194,16 @@ class BatchRuns(FileRuns):
         )
         unsaved = (file for file in self._results.saved if file.how in ("withheld", "beside"))
         for file in islice(unsaved, max(0, NOTES_MAX - len(self._noted))):
-            self._noted.add(f"the result {file.path} of job {started.job[:12]} could not be saved at its own path")
+            misplaced = f"the result {file.path} of job {started.job[:12]} could not be saved at its own path"
+            self._noted.add(describe_folded([file]) or misplaced)
         self._noted.update(self._results.notes[: max(0, NOTES_MAX - len(self._noted))])
         self._results.notes.clear()
         self._results.endings.clear()
         self._results.saved.clear()
         return True
+
+    def _keep_remarks(self, place: int, remarks: list[Remark]) -> None:
+        self._batch.record_remarks(place, remarks)
 
     def _sync_saved_files(self) -> None:
         """Write the new results to the disk, or a power cut could leave empty files for runs that count as done."""

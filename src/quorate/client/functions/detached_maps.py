@@ -14,10 +14,12 @@ from quorate import errors
 from quorate.api.error_codes import error_named
 from quorate.client.batches import batch_process
 from quorate.client.batches.map_store import MapStore
+from quorate.client.batches.quoted_odds import describe_batch_odds
 from quorate.client.batches.records import ID_CHARACTERS, Batch, BatchOrder, BatchRun, open_batch
 from quorate.client.batches.starting import claim_batch, start_batch
-from quorate.client.batches.terms import COLLUDERS_PER_MILLE, compute_most_micro, describe_odds, read_vote_terms
+from quorate.client.batches.terms import compute_most_micro, read_vote_terms
 from quorate.client.blocking import connect
+from quorate.client.client import COLLUDERS_PER_MILLE
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted
 from quorate.client.functions.call_drafts import CallDrafts, PackedCalls
@@ -77,7 +79,7 @@ def start_map(calls: PackedCalls, options: FunctionOptions, retry: Retry | None 
         order = _make_order(batch, calls.name, options, fitted, name)
         _store(batch, sized, calls.inputs, options)
         feeder = start_batch(batch, lock, order, runs)
-    if risk and (odds := describe_odds(risk)):
+    if risk and (odds := describe_batch_odds(risk, len(runs))):
         _say(calls, odds)
     count = f"{missing:,} of {len(runs):,}" if missing < len(runs) else f"{missing:,}"
     most = in_credits(batch.read_order().most_micro, rough=True)

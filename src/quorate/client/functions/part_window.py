@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from typing import Generic, NamedTuple, TypeVar
 
 from quorate import errors
+from quorate.client.batches.operator_pool import was_held
 from quorate.client.blocking import Quorate
 from quorate.client.draft import Draft
 from quorate.client.functions.map_journal import JournalEntry
@@ -159,7 +160,7 @@ class PartWindow(ABC, Generic[_Started, _Runs]):
             raise
         except errors.QuorateError as error:
             _raise_if_transient(compute, started.job, error)
-            if self.pacer and self.pacer.may_draw_again(compute.status(started.job), started.part.retries):
+            if self._may_draw_again(compute, started):
                 again = self._redraw(started)
             else:
                 again = self._failed(started, error)
@@ -173,6 +174,15 @@ class PartWindow(ABC, Generic[_Started, _Runs]):
         self._waiting.extendleft(again)
         self.running.remove(started)
         return True
+
+    def _may_draw_again(self, compute: Quorate, started: _Started) -> bool:
+        """Return whether a batch gives the part of a failed job a new one, and note who has held that job."""
+        if not self.pacer:
+            return False
+        view = compute.status(started.job)
+        if was_held(view):
+            self.pacer.pool.observe_held_job(compute.explain(started.job))
+        return self.pacer.may_draw_again(view, started.part.retries)
 
     def _redraw(self, started: _Started) -> list[Part]:
         """Return the parts that repeat one whose job has lost its providers."""

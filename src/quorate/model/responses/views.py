@@ -417,6 +417,13 @@ class Risk(msgspec.Struct, frozen=True):
     """Two thirds of the operators, or as many as a round needs. A batch waits while fewer are online."""
     thin_wrong_ppb: Small | None = None
     """Like `worst_wrong_ppb`, if only `thin_operators` are online, and all colluders are among them."""
+    batch_wrong_ppb: Small | None = None
+    """The estimated odds of a wrong result for one run of a batch, in which weights drift and colluders can force new
+    draws. None if `worst_wrong_ppb` is, or if the node is older than release 0.7.1."""
+    thin_batch_wrong_ppb: Small | None = None
+    """Like `batch_wrong_ppb`, if only `thin_operators` can be drawn, and all colluders are among them."""
+    is_three_of_three_safer: bool = False
+    """Whether a vote in which all of three members must agree would lower both of these odds."""
 
 
 class SessionQuote(msgspec.Struct, frozen=True):

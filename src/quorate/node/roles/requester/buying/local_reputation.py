@@ -11,7 +11,6 @@ from quorate.jobs.requester.absences import is_long_vote
 from quorate.jobs.requester.state import JobState, Slot
 from quorate.jobs.requester.timeouts import overstates_time
 from quorate.market.local_reputation import GATE, Experience, Lesson, VoteHistory, is_dissent_proven, score_histories
-from quorate.market.slot_waits import caps_substitutes
 from quorate.model.job import JobCore
 from quorate.model.units import NodeId
 from quorate.node.loop.loop_turn import Turn
@@ -29,7 +28,7 @@ class _Saved(msgspec.Struct, frozen=True):
     kind: str
     experience: Experience
     accusers: tuple[str, ...] = ()
-    """The operators that have outvoted this one, as long as they are too few to exclude it from votes."""
+    """The operators that have outvoted this one, as long as they are too few to exclude it."""
 
 
 class _Histories(msgspec.Struct, frozen=True):
@@ -58,8 +57,8 @@ class LocalReputation:
         return known.at(self._node.ports.clock.now_ms()) if known else Experience().score
 
     def learn(self, operator: str, kind: str, lesson: Lesson, turn: Turn, accusers: tuple[str, ...] = ()) -> None:
-        """Update the operator's score. A `wrong` result with `accusers` does not exclude it from votes, unless
-        it fails a job before its score has recovered."""
+        """Update the operator's score. A `wrong` result with `accusers` does not exclude it, unless it fails a job
+        before its score has recovered."""
         after = self._known.get((operator, kind), Experience()).after(lesson, self._node.ports.clock.now_ms())
         if lesson == "good" and after.score < GATE:
             accusers = self._accusers.get((operator, kind), ())
@@ -70,11 +69,10 @@ class LocalReputation:
     def load_scores(self, core: JobCore) -> Callable[[str], int]:
         """Return a function that gives an operator's score for this job."""
         own = score_histories(self._load_histories(core), self._node.now()) if core.program.may_split else {}
-        is_vote = caps_substitutes(core)
 
         def score(operator: str) -> int:
             shared = self.score(operator, core.program.kind)
-            if is_vote and self._accusers.get((operator, core.program.kind)):
+            if self._accusers.get((operator, core.program.kind)):
                 shared = max(shared, GATE)
             return shared if shared < GATE else own.get(operator, shared)
 
@@ -90,8 +88,9 @@ class LocalReputation:
                 self.learn(operator, core.program.kind, lesson, turn, accusers)
         elif lessons:
             histories = self._load_histories(core)
+            winners = [operator for operator, lesson in lessons if lesson == "good"]
             for operator, lesson in lessons:
-                histories[operator] = histories.get(operator, VoteHistory()).after(lesson, self._node.now())
+                histories[operator] = histories.get(operator, VoteHistory()).after(lesson, self._node.now(), winners)
             self._node.expiry_index.rows.put(HISTORIES, _build_key(core), pack(_Histories(histories)))
             self._node.expiry_index.use([(HISTORIES, _build_key(core))], YEAR_DAYS)
             turn.saves_side_rows = True
