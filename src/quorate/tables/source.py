@@ -31,6 +31,8 @@ class Source(ABC):
     """A mask of the rows that the user has selected, or None if there is no selection."""
     pandas_index: Any = None
     """The index of the rows, if the source is a DataFrame or a Series."""
+    pandas_types: Sequence[Any] = ()
+    """The dtype of each column, or None for one that has none, if the source is a DataFrame or a dict of columns."""
     aliases: Sequence[Sequence[str]] = ()  # for each column, its name followed by its other names
     form = ""
     """A description of how the file was read."""
@@ -127,6 +129,7 @@ class ArraySource(Source):
         named = _list_columns(source, columns)
         self.pandas_index = source.index if hasattr(source, "iloc") else None
         self.names = [str(name) for name, _ in named]
+        self.pandas_types = [getattr(cells, "dtype", None) for _, cells in named]
         self._arrays = [array_of(cells) for _, cells in named]
         self._categoricals = {
             at: getattr(cells, "array", cells)

@@ -71,6 +71,74 @@ def test_logistic_regression_on_shares_with_a_filter_a_factor_and_missing_cells(
     np.testing.assert_allclose(found["high"] - found["low"], 2 * 1.959964 * errors, rtol=1e-4)
 
 
+@pytest.mark.parametrize(
+    ("excluded", "label"), [("east", "site[south]"), ("north", "site[south]"), ("south", "site[north]")]
+)
+@pytest.mark.parametrize(
+    "fit",
+    [
+        lambda t: qs.glm(t, "pressure", COVARIATES),
+        lambda t: qs.glm(t, "died", COVARIATES, family="binomial"),
+        lambda t: qs.cox(t, "weeks", "relapsed", COVARIATES),
+    ],
+    ids=["linear", "logistic", "cox"],
+)
+def test_a_category_that_a_filter_excludes_is_left_out_even_if_it_is_the_reference(fit, excluded, label):
+    table = draw_trial(150)
+    table.loc[20:29, "site"] = np.nan
+    expected = run_split(fit, table[table["site"] != excluded])
+    found = run_split(lambda t: fit(t[t["site"] != excluded]), table)
+    assert list(found.index[-2:]) == ["dose", label]
+    assert_fit(found, expected["coef"], expected["std_err"])
+
+
+@pytest.mark.parametrize(
+    "select",
+    [
+        lambda a, b: a[a["site"].isin(["north", "south"]) & (a["age"] > 0)],
+        lambda a, b: a[~(a["site"] == "east")].dropna(),
+        lambda a, b: b.merge(a[a["site"] != "east"], on="id"),
+        lambda a, b: b.merge(a[a["site"] != "east"], on="id", how="left"),
+        lambda a, b: qs.concat(
+            [a[(a["site"] != "east") & (a["age"] < 60)], a[(a["site"] != "east") & (a["age"] >= 60)]]
+        ),
+    ],
+    ids=["isin", "dropna", "merge", "left merge", "concat"],
+)
+def test_an_exclusion_is_followed_through_other_steps(select):
+    table = draw_trial(60).assign(id=range(60))
+    found = qs.program(lambda a, b: qs.glm(select(a, b), "pressure", ["site"]), style="pandas")
+    means = (table.dropna() if "dropna" in select.__code__.co_names else table).groupby("site")["pressure"].mean()
+    expected = {"Intercept": means["north"], "site[south]": means["south"] - means["north"]}
+    assert found.preview(table, table[["id"]])["coef"].to_dict() == pytest.approx(expected)
+
+
+def test_a_category_that_only_the_data_leaves_empty_stops_before_payment_with_advice_that_works():
+    table = draw_trial(60)
+    table.loc[table["site"] == "east", "dose"] = np.nan
+    with pytest.raises(NotOnShares, match="site has no complete row with 'east'") as refused:
+        qs.program(lambda t: qs.glm(t, "pressure", COVARIATES), style="pandas").trace(table)
+    advice = refused.value.fix.partition("t = ")[2]
+    program = qs.program(lambda t: qs.glm(eval(advice, {"t": t}), "pressure", COVARIATES), style="pandas")
+    assert list(program.preview(table).index) == ["Intercept", "age", "dose", "site[south]"]
+
+
+@pytest.mark.parametrize("rare", ["north", "south"])
+def test_a_rare_category_still_suppresses_a_fit_that_excludes_another(rare):
+    table = draw_trial(90)
+    table = table.drop(table.index[table["site"] == rare][4:])
+    assert run_split(lambda t: qs.glm(t[t["site"] != "east"], "pressure", ["site"]), table)["coef"].isna().all()
+
+
+def test_the_logrank_test_of_a_study_leaves_out_an_excluded_group():
+    def compare(t):
+        return qs.logrank(t[t["site"] != "north"], "weeks", "relapsed", "site")
+
+    table = draw_trial(90)
+    expected = run_split(lambda t: qs.logrank(t, "weeks", "relapsed", "site"), table[table["site"] != "north"])
+    assert run_split(compare, table).to_dict() == pytest.approx(expected.to_dict(), rel=1e-4)
+
+
 def test_nearly_dependent_covariates_such_as_powers_are_fitted():
     def add_powers(t):
         return t.assign(square=t["age"] ** 2, cube=t["age"] ** 3)

@@ -14,10 +14,13 @@ from quorate.errors import NotOnShares
 from quorate.model.shares.study_outline import ATTRIBUTES_MAX
 from quorate.products.shares.client.frames.frame import SecretFrame
 from quorate.products.shares.client.frames.refusals import checks_options
+from quorate.products.shares.client.frames.sources import compute_locally
 from quorate.products.shares.client.frames.statistics import as_mask, group_rows, require_numbers
 from quorate.products.shares.client.frames.summary import record_step
+from quorate.products.shares.client.frames.unused_categories import list_used_categories
 from quorate.products.shares.client.sessions.postprocessing import fraction_of
 from quorate.products.shares.client.tracing.arithmetic import aligned, coarse
+from quorate.products.shares.client.tracing.leak_check import marked
 from quorate.products.shares.client.tracing.recorder import Scaled
 from quorate.products.shares.client.tracing.routines.catalogue import ITERATIONS_MAX, call_routine
 from quorate.products.shares.client.tracing.routines.newton import COVARIATE_POINT, SCALE_BITS, fit_into_unit
@@ -91,19 +94,34 @@ class _Data:
 
     def read_covariates(self, names: Sequence[str], *, has_reference: bool = True) -> dict[str, Scaled]:
         """Return the covariates by their labels. Each category of a column of text becomes one, except for the first.
-        Without `has_reference`, the first such column keeps that too, as in R."""
+        Without `has_reference`, the first such column keeps that too, as in R. A category that a filter excludes by
+        name is left out, as in statsmodels."""
         found: dict[str, Any] = {}
         for name in names:
             column = self.frame[name]
             if not column.cells.categories:
                 found[name] = self.read(name)
                 continue
-            categories = column.cells.categories[1 if has_reference else 0 :]
+            used = list_used_categories(column.cells, self.frame.rows)
+            self._require_rows(name, used)
+            categories = used[1 if has_reference else 0 :]
             found |= {f"{name}[{one}]": (column == one).cells.values.value for one in categories}
             has_reference = True
         message = f"a regression cannot have {len(found)} covariates"
         _require(0 < len(found) <= COVARIATES_MAX, message, f"use 1 to {COVARIATES_MAX}")
         return found
+
+    def _require_rows(self, name: str, categories: Sequence[Any]) -> None:
+        """Refuse a fit that would fail after payment, because a category has no rows. A study's rows are unknown."""
+        if self.tracing.study_rows:
+            return
+        column = self.frame[name]
+        is_kept = compute_locally(as_mask(column.rows.keep, column.cells.values)) != 0
+        found = {column.cells.categories[code] for code in set(compute_locally(column.cells.values)[is_kept].tolist())}
+        _require(bool(found), "no row is left for the regression", "check the filter and the missing cells")
+        empty = [label for label in categories if label not in found]
+        fix = f"exclude that by name before the fit, with t = t[~t[{name!r}].isin({empty})]"
+        _require(not empty, f"the column {name} has no complete row with {' or '.join(map(repr, empty))}", fix)
 
     def open(self, values: Sequence[Scaled]) -> list[Secret]:
         return [Secret(self.tracing, value, False) for value in values]
@@ -292,7 +310,12 @@ def logrank(table: Any, time: str, event: str, by: str) -> Any:
         A Series with the chi-square statistic, its degrees of freedom (df) and the p_value.
     """
     data = _Data(table, [time, event, by])
-    masks = group_rows({by: data.frame[by].cells}, data.frame.rows).masks.value
+    cells = data.frame[by].cells
+    groups = group_rows({by: cells}, data.frame.rows)
+    used = list_used_categories(cells, data.frame.rows)
+    masks = groups.masks.value
+    if 0 < len(used) < len(cells.categories):  # In a study, one empty group would suppress the whole test.
+        masks = groups.masks[:, marked([at for at, label in enumerate(groups.labels) if label in used])].value
     assert isinstance(masks, Scaled)
     found = call_routine("logrank", [masks, *data.read_times([time]), data.read_counts(event, 1, "0 and 1")])
     return record_step("logrank table", *data.open(found), gap=True)

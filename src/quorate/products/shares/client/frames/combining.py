@@ -9,8 +9,9 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from quorate.errors import NotOnShares
-from quorate.products.shares.client.frames.sources import Cells, LazyColumn, Rows, both
+from quorate.products.shares.client.frames.sources import Cells, LazyColumn, PandasType, Rows, both
 from quorate.products.shares.client.frames.statistics import as_mask
+from quorate.products.shares.client.frames.unused_categories import note_exclusions
 from quorate.products.shares.client.tracing.routines.catalogue import call_routine
 from quorate.products.shares.client.tracing.secret import Secret
 
@@ -39,7 +40,34 @@ def _read_keys(left: Side, right: Side) -> list[Any]:
     return values
 
 
-def merge(left: Side, right: Side, suffixes: Sequence[str], *, is_left: bool) -> tuple[dict[str, LazyColumn], Rows]:
+def name_columns(named: Sequence[tuple[str, LazyColumn]]) -> dict[str, LazyColumn]:
+    """Return the columns by their names. pandas lets two columns share a name; here that name cannot be read."""
+
+    def refuse(name: str) -> Cells:
+        raise NotOnShares(f"the table has two columns named {name}", fix="drop one first, or give it another name")
+
+    columns = {}
+    for name, column in named:
+        columns[name] = LazyColumn(partial(refuse, name)) if name in columns else column
+    return columns
+
+
+def _add_suffixes(left: Sequence[str], right: Sequence[str], suffixes: Sequence[str | None]) -> list[str]:
+    """Return the names of the left and then the right columns of a join. Raises NotOnShares where pandas does."""
+    common = set(left) & set(right)
+    names = []
+    for side, suffix in zip((left, right), suffixes, strict=True):
+        names += [name + (suffix or "") if name in common else name for name in side]
+    for old, new in zip([*left, *right], names, strict=True):
+        if old in common and (not any(suffixes) or (new != old and new in {*left, *right} - common)):
+            fix = "pass other suffixes, or rename or drop the column before the merge"
+            raise NotOnShares(f"the merged table would have two columns named {new}", fix=fix)
+    return names
+
+
+def merge(
+    left: Side, right: Side, suffixes: Sequence[str | None], *, is_left: bool
+) -> tuple[dict[str, LazyColumn], Rows]:
     """Return the columns and the rows of a join. It has the left rows, with a filter for the matches."""
     keys = _read_keys(left, right)
     assert left.key.read_key is not None
@@ -58,14 +86,15 @@ def merge(left: Side, right: Side, suffixes: Sequence[str], *, is_left: bool) ->
     is_found = both(Secret(tracing, has_match.read_as("b", 1), True), move_mask(right.rows.keep))
 
     def read_right(column: LazyColumn) -> Cells:
-        cells = column.read()
+        cells = note_exclusions(column.read(), right.rows)
+        if is_left and cells.is_boolean and not cells.type.is_nullable:
+            cells = cells._replace(type=PandasType("object"))  # The dtype bool has no missing value.
         presence = both(move_mask(cells.presence), is_found if is_left else None)
         return cells._replace(values=move(cells.values), presence=presence)
 
     names = [name for name in right.columns if not name == right.key_name == left.key_name]
-    columns = {name + suffixes[0] * (name in names): column for name, column in left.columns.items()}
-    for name in names:
-        columns[name + suffixes[1] * (name in left.columns)] = LazyColumn(partial(read_right, right.columns[name]))
+    joined = [*left.columns.values(), *(LazyColumn(partial(read_right, right.columns[name])) for name in names)]
+    columns = name_columns(list(zip(_add_suffixes(list(left.columns), names, suffixes), joined, strict=True)))
     return columns, Rows(left.rows.origin, left.rows.count, both(left.rows.keep, None if is_left else is_found))
 
 
@@ -73,7 +102,7 @@ def stack(tables: Sequence[Mapping[str, LazyColumn]], rows: Sequence[Rows]) -> t
     """Return the columns and the rows of tables that have the same column names, below each other."""
 
     def read(name: str, readers: Sequence[Any]) -> Cells:
-        parts: list[Cells] = [reader() for reader in readers]
+        parts: list[Cells] = [note_exclusions(reader(), own) for reader, own in zip(readers, rows, strict=True)]
         if len({(bool(part.categories), part.is_identifier) for part in parts}) > 1:
             raise NotOnShares(f"the column {name} has text in only some of the tables", fix="give it one kind in all")
         categories = parts[0].categories
@@ -83,7 +112,9 @@ def stack(tables: Sequence[Mapping[str, LazyColumn]], rows: Sequence[Rows]) -> t
         presence = None
         if any(part.presence is not None for part in parts):
             presence = np.concatenate([as_mask(part.presence, part.values) for part in parts])
-        return Cells(values, presence, categories, parts[0].is_identifier)
+        used = {label for part in parts for label in part.categories if label not in part.excluded}
+        excluded = frozenset(categories) - used
+        return Cells(values, presence, categories, parts[0].is_identifier, _stack_types(parts), excluded)
 
     columns = {}
     for name in tables[0]:
@@ -95,6 +126,16 @@ def stack(tables: Sequence[Mapping[str, LazyColumn]], rows: Sequence[Rows]) -> t
         firsts = (next(iter(table.values())).inspect().values for table in tables)
         keep = np.concatenate([as_mask(part.keep, first) for part, first in zip(rows, firsts, strict=True)])
     return columns, Rows(object(), sum(part.count for part in rows), keep)
+
+
+def _stack_types(parts: Sequence[Cells]) -> PandasType:
+    is_nullable = any(part.type.is_nullable for part in parts)
+    if all(part.is_boolean for part in parts):
+        return PandasType("bool", is_nullable)
+    if any(part.is_boolean or part.type.truth for part in parts):
+        return PandasType("object")
+    is_categorical = all(part.type.is_categorical and {*part.categories} == {*parts[0].categories} for part in parts)
+    return PandasType("", is_nullable, is_categorical)
 
 
 def _recode(cells: Cells, categories: tuple[Any, ...]) -> Any:

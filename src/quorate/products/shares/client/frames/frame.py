@@ -20,8 +20,9 @@ from quorate.products.shares.client.frames.series import (
     filter_rows,
 )
 from quorate.products.shares.client.frames.sources import Cells, ColumnSource, LazyColumn, Rows, TableSource
-from quorate.products.shares.client.frames.statistics import compute_covariances, group_rows
+from quorate.products.shares.client.frames.statistics import add_empty_classes, compute_covariances, group_rows
 from quorate.products.shares.client.frames.summary import Summary, record_step
+from quorate.products.shares.client.frames.unused_categories import note_exclusions
 from quorate.products.shares.client.sessions.postprocessing import import_pandas_results
 from quorate.products.shares.client.tracing.secret import LikePandas, Secret, apply, shared
 from quorate.tables import DataTable
@@ -37,7 +38,7 @@ def open_frame(argument: Any) -> Any:
     def read(name: str) -> Cells:
         values, presence = source.read(name)
         mask = None if presence is None else shared(presence).values.astype(bool)
-        return Cells(shared(values).values, mask, values.categories)
+        return Cells(shared(values).values, mask, values.categories, type=source.find_type(name))
 
     def read_key(name: str) -> Cells:
         digests = source.read_identifiers(name)
@@ -194,7 +195,8 @@ class SecretFrame(WithoutRows):
 
     @checks_options
     def rename(self, *, columns: Mapping[str, str]) -> SecretFrame:
-        return SecretFrame({columns.get(name, name): one for name, one in self.lazy_columns.items()}, self.rows)
+        renamed = [(columns.get(name, name), one) for name, one in self.lazy_columns.items()]
+        return SecretFrame(combining.name_columns(renamed), self.rows)
 
     @checks_options
     def drop(self, *, columns: str | Sequence[str]) -> SecretFrame:
@@ -208,6 +210,7 @@ class SecretFrame(WithoutRows):
         for name in self.columns if subset is None else _listed(subset):
             if (cells := self.find(name).inspect()).presence is not None:
                 rows = rows.filter(cells.presence)
+                cells = note_exclusions(cells, self.rows)
                 complete.lazy_columns[name] = LazyColumn(partial(cells._replace, presence=None))
         return SecretFrame(complete.lazy_columns, rows)
 
@@ -229,14 +232,18 @@ class SecretFrame(WithoutRows):
     def groupby(self, by: Any, *, observed: bool = True) -> SecretGroups:
         if not observed:
             raise unavailable("observed=False")
+        grouping = group_rows(self._read_keys(by), self.rows)
+        others = [name for name in self if name not in [one for one in _listed(by) if isinstance(one, str)]]
+        return SecretGroups(grouping, self.rows, lambda name: self.find(name).read(), others)
+
+    def _read_keys(self, by: Any) -> dict[Any, Cells]:
         keys = [one if isinstance(one, SecretSeries) else self[one] for one in _listed(by)]
         for key in keys:
             self.rows.require_covered_by(key.rows)
         named = {key.name: key.cells for key in keys}
         if len(named) < len(keys):
             raise NotOnShares("two keys of the groups have the same name", fix="give one another with rename")
-        others = [name for name in self if name not in [one for one in _listed(by) if isinstance(one, str)]]
-        return SecretGroups(group_rows(named, self.rows), self.rows, lambda name: self.find(name).read(), others)
+        return named
 
     @checks_options
     def merge(
@@ -247,7 +254,7 @@ class SecretFrame(WithoutRows):
         *,
         left_on: str | None = None,
         right_on: str | None = None,
-        suffixes: tuple[str, str] = ("_x", "_y"),
+        suffixes: tuple[str | None, str | None] = ("_x", "_y"),
     ) -> SecretFrame:
         """Join two tables on one key that is unique in each. Nobody learns which rows match."""
         keys = on or left_on, on or right_on
@@ -295,8 +302,9 @@ class SecretFrame(WithoutRows):
 
     @checks_options
     def value_counts(self, subset: str | Sequence[str] | None = None) -> Any:
-        sizes = self.groupby(self.columns if subset is None else subset).size()
-        return record_step("sorted counts", sizes.rename("count"), False)
+        keys = self._read_keys(self.columns if subset is None else subset)
+        groups = add_empty_classes(group_rows(keys, self.rows), keys, self.rows)
+        return record_step("sorted counts", groups.label(groups.masks.sum(0), "count"), False)
 
     @checks_options
     def cov(self, *, numeric_only: bool = False) -> Any:

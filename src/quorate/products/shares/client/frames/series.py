@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from itertools import pairwise
 from typing import Any
@@ -11,9 +12,16 @@ import numpy as np
 from quorate.errors import NotOnShares
 from quorate.products.shares.client.frames import statistics
 from quorate.products.shares.client.frames.refusals import WithoutRows, checks_options, unavailable
-from quorate.products.shares.client.frames.sources import Cells, Rows, both
-from quorate.products.shares.client.frames.statistics import Sample, as_mask, group_rows, require_numbers
+from quorate.products.shares.client.frames.sources import Cells, PandasType, Rows, both, compute_locally
+from quorate.products.shares.client.frames.statistics import (
+    Sample,
+    add_empty_classes,
+    as_mask,
+    group_rows,
+    require_numbers,
+)
 from quorate.products.shares.client.frames.summary import record_step
+from quorate.products.shares.client.tracing.leak_check import marked
 from quorate.products.shares.client.tracing.routines.catalogue import call_routine
 from quorate.products.shares.client.tracing.row_functions import require_exact
 from quorate.products.shares.client.tracing.secret import LikePandas, Secret, apply
@@ -40,10 +48,13 @@ COMPARISONS = {
 }
 _SKIP_MISSING = {"sum": {}, "mean": {}, "min": {}, "max": {}, "std": {"ddof": 0}, "var": {"ddof": 0}}
 """The functions of numpy that call the method of a Series, with the options that they pass."""
+_LOGICAL = ("bitwise_and", "bitwise_or", "bitwise_xor")
+_KEEP_BOOLEANS = (*_LOGICAL, "invert", "add", "multiply", "absolute", "maximum", "minimum")
 
 
 def combine(name: str, *operands: Any) -> SecretSeries:
-    """Apply a numpy function to each row. A missing operand gives a missing result, or False for a comparison."""
+    """Apply a numpy function to each row. A missing operand gives a missing result, except that NaN makes a comparison
+    False, and that `&`, `|` and `^` have the rules of pandas."""
     columns = [x for x in operands if isinstance(x, SecretSeries)]
     first = columns[0]
     presence = None
@@ -51,16 +62,67 @@ def combine(name: str, *operands: Any) -> SecretSeries:
         first.rows.require_covered_by(column.rows)
         column.rows.require_covered_by(first.rows)
         presence = both(presence, column.cells.presence)
-    if presence is not None and (name.startswith("logical_") or (name == "power" and _has_exponent_0(operands))):
+    is_nullable = any(column.cells.type.is_nullable for column in columns)
+    is_special = (name.startswith("logical_") and not is_nullable) or (name == "power" and _has_exponent_0(operands))
+    if presence is not None and is_special:
         raise NotOnShares(f"{name} treats missing cells specially here", fix="use dropna or fillna first")
-    values = first.tracing.promote(apply(name, *(_read_operand(x, name) for x in operands)))
+    is_boolean = name in _KEEP_BOOLEANS and all(map(_is_boolean, operands))
+    given = [_read_operand(x, name) for x in operands]
+    if is_boolean and name in ("add", "invert"):  # A table's column of booleans is read as integers.
+        given = [x.astype(bool) if isinstance(x, Secret) else x for x in given]
+    elif name in ("add", "multiply") and not is_boolean:
+        given = [x.astype(int) if isinstance(x, Secret) and x.dtype == bool else x for x in given]
+    values = first.tracing.promote(apply(name, *given))
     if values.shape != (first.rows.count,):
         raise NotOnShares("the operands do not have one value for each row", fix="combine a column with columns")
-    if presence is not None and name in COMPARISONS.values():
+    if presence is not None and name in COMPARISONS.values() and not is_nullable:
         values = values | ~presence if name == "not_equal" else values & presence
         presence = None
+    elif presence is not None and name in _LOGICAL and not is_nullable:
+        values = _combine_with_nan(name, operands, first)
+        presence = None
+        is_boolean = True
+    elif presence is not None and name in _LOGICAL and any(map(_is_boolean, columns)):
+        if any(column.has_gaps() for column in columns if not column.cells.type.is_nullable):
+            message = "one condition has NaN and the other a nullable type, so pandas would take NaN for True"
+            raise NotOnShares(message, fix="decide the missing rows with fillna(False).astype(bool)")
+        if name != "bitwise_xor":
+            values, presence = _combine_with_na(name, operands, presence)
+        is_boolean = True
     label = first.name if all(column.name == first.name for column in columns) else None
-    return SecretSeries(Cells(values, presence), first.rows, label)
+    cells = Cells(values, presence, type=PandasType("bool" if is_boolean else "", is_nullable))
+    return SecretSeries(cells, first.rows, label, is_array=all(column.is_array for column in columns))
+
+
+def _is_boolean(x: Any) -> bool:
+    if isinstance(x, SecretSeries):
+        return x.cells.is_boolean
+    return isinstance(x, bool) or getattr(x, "dtype", None) == np.dtype(bool)
+
+
+def _fill_truth(x: Any, *, missing: bool) -> Any:
+    """Return the values of a condition, with `missing` in its missing cells."""
+    if not isinstance(x, SecretSeries):
+        return x
+    values: Any = x.cells.values
+    if x.cells.presence is None:
+        return values
+    return values | ~x.cells.presence if missing else values & x.cells.presence
+
+
+def _combine_with_nan(name: str, operands: Sequence[Any], first: SecretSeries) -> Any:
+    """Return `&`, `|` or `^` as pandas does with NaN: the result is False if the first column is missing, and a missing
+    cell of the second one counts as False."""
+    values = apply(name, *(x.cells.values if x is first else _fill_truth(x, missing=False) for x in operands))
+    return values if first.cells.presence is None else values & first.cells.presence
+
+
+def _combine_with_na(name: str, operands: Sequence[Any], has_both: Secret) -> tuple[Any, Any]:
+    """Return the values and the presence of `&` or `|` for nullable booleans. One False decides `&`, one True `|`."""
+    is_and = name == "bitwise_and"
+    values = apply(name, *(_fill_truth(x, missing=is_and) for x in operands))
+    is_true = values.astype(bool)
+    return values, has_both | (~is_true if is_and else is_true)
 
 
 def _has_exponent_0(operands: Sequence[Any]) -> bool:
@@ -84,7 +146,7 @@ def choose(condition: SecretSeries, if_true: Any, if_false: Any) -> SecretSeries
     values = []
     presences = []
     for x in (if_true, if_false):
-        is_missing = x is None or (isinstance(x, float) and np.isnan(x))
+        is_missing = _is_missing(x)
         if isinstance(x, SecretSeries):
             condition.rows.require_covered_by(x.rows)
         values.append(None if is_missing else _read_operand(x, "where"))
@@ -99,15 +161,31 @@ def choose(condition: SecretSeries, if_true: Any, if_false: Any) -> SecretSeries
     is_complete = all(one is True for one in presences)
     chosen = chosen if is_complete else chosen * 1  # With missing cells, pandas adds True and False as numbers.
     cells = Cells(condition.tracing.promote(chosen), None if is_complete else apply("where", mask, *presences))
-    return SecretSeries(cells, condition.rows, None)
+    return SecretSeries(cells._replace(type=_choose_type(if_true, if_false)), condition.rows, None)
+
+
+def _choose_type(*choices: Any) -> PandasType:
+    types = [x.cells.type for x in choices if isinstance(x, SecretSeries)]
+    is_nullable = any(one.is_nullable for one in types)
+    if all(_is_boolean(x) or (is_nullable and _is_missing(x)) for x in choices):
+        return PandasType("bool", is_nullable)
+    if any(one.truth == "object" for one in types):
+        return PandasType("object")
+    return PandasType("", is_nullable)
+
+
+def _is_missing(x: Any) -> bool:
+    return x is None or (isinstance(x, float) and bool(np.isnan(x)))
 
 
 def _make_statistic(name: str) -> Callable[..., Any]:
     def compute(self: SecretSeries) -> Any:
-        return self.sample.compute(name)
+        return self.summarize(name)
 
-    def compute_spread(self: SecretSeries, *, ddof: int = 1) -> Any:
-        return self.sample.compute(name, ddof=ddof)
+    def compute_spread(self: SecretSeries, *, ddof: int | None = None) -> Any:
+        if ddof is None:
+            ddof = 0 if self.is_array and name != "sem" else 1
+        return self.summarize(name, ddof=ddof)
 
     method = compute_spread if name in ("var", "std", "sem") else compute
     method.__name__ = name
@@ -115,9 +193,13 @@ def _make_statistic(name: str) -> Callable[..., Any]:
 
 
 class SecretSeries(WithoutRows):
-    """A column of a secret table. Its summaries are secrets, or a Summary if they have labels."""
+    """A column of a secret table. Its summaries are secrets, or a Summary if they have labels.
 
-    def __init__(self, cells: Cells, rows: Rows, name: Any) -> None:
+    With `is_array`, it stands for an array of numpy, as the result of `np.where` does.
+    """
+
+    def __init__(self, cells: Cells, rows: Rows, name: Any, *, is_array: bool = False) -> None:
+        self.is_array = is_array
         self.cells = cells
         self.rows = rows
         self.name = name
@@ -130,6 +212,13 @@ class SecretSeries(WithoutRows):
     @property
     def sample(self) -> Sample:
         return Sample(self.cells, self.rows, self.name)
+
+    def summarize(self, statistic: str, **options: Any) -> Any:
+        found = self.sample.compute(statistic, **options)
+        if not self.is_array or self.cells.presence is None or statistic in ("count", "median", "sem"):
+            return found
+        is_complete = (self.sample.compute("count") == self.size) * 1
+        return found * is_complete / is_complete  # Unlike pandas, numpy does not skip NaN.
 
     @property
     def size(self) -> Any:
@@ -144,7 +233,7 @@ class SecretSeries(WithoutRows):
         return self.as_array()
 
     def as_array(self) -> Secret:
-        if self.rows.keep is not None or self.cells.presence is not None or self.cells.is_identifier:
+        if self.rows.keep is not None or self._may_have_gaps() or self.cells.is_identifier:
             message = "a column with a filter, missing cells or identifiers cannot become an array"
             raise NotOnShares(message, fix="use the methods of the column, such as mean() or quantile()")
         return Secret(self.tracing, self.cells.values.value, True, self.cells.categories)
@@ -153,15 +242,29 @@ class SecretSeries(WithoutRows):
 
     def as_mask(self) -> Secret:
         x = self.cells.values
-        if self.cells.categories or self.cells.presence is not None or x.dtype.kind == "f" or x.low < 0 or x.high > 1:
+        if self.cells.categories or self._may_have_gaps() or x.dtype.kind == "f" or x.low < 0 or x.high > 1:
             raise NotOnShares("a mask must be True or False in every row", fix="write a comparison, such as x == 1")
         return x.astype(bool)  # type: ignore[no-any-return]
+
+    def has_gaps(self) -> bool:
+        """Return whether a kept cell is missing. This reads a single owner's data, so it may only decide a refusal."""
+        presence = self.cells.presence
+        return presence is not None and bool(compute_locally(both(self.rows.keep, ~presence)).any())
+
+    def _may_have_gaps(self) -> bool:
+        """Return whether a cell may be missing. For a nullable condition, the data decides, as in pandas."""
+        if not (self.cells.type.is_nullable and self.cells.is_boolean):
+            return self.cells.presence is not None
+        if self.has_gaps():
+            message = "the condition is missing in some rows, because it comes from a column with a nullable type"
+            raise NotOnShares(message, fix="decide those rows with fillna(False), or use dropna first")
+        return False
 
     def __len__(self) -> int:
         return count_public_rows(self.rows)
 
     def __getitem__(self, mask: Any) -> SecretSeries:
-        return SecretSeries(self.cells, filter_rows(self.rows, mask), self.name)
+        return SecretSeries(self.cells, filter_rows(self.rows, mask), self.name, is_array=self.is_array)
 
     def __setitem__(self, key: Any, value: Any) -> None:
         raise NotOnShares("a secret column cannot be changed in place", fix="use x = x.mask(condition, value)")
@@ -176,7 +279,9 @@ class SecretSeries(WithoutRows):
     def __array_function__(self, function: Any, types: Any, arguments: Any, keywords: Any) -> Any:
         name = function.__name__
         if name == "where" and len(arguments) == 3 and isinstance(arguments[0], SecretSeries):
-            return choose(*arguments)
+            chosen = choose(*arguments).cells
+            plain = chosen._replace(type=chosen.type._replace(is_nullable=False))
+            return SecretSeries(plain, arguments[0].rows, None, is_array=True)
         if name in (*_SKIP_MISSING, "clip") and arguments[0] is self:
             return getattr(self, name)(*arguments[1:], **_SKIP_MISSING.get(name, {}) | keywords)
         return apply(name, *arguments, **keywords)
@@ -188,7 +293,7 @@ class SecretSeries(WithoutRows):
         return apply("matmul", other, self)
 
     def __neg__(self) -> SecretSeries:
-        return combine("negative", self)
+        return combine("invert" if self.cells.is_boolean else "negative", self)
 
     def __invert__(self) -> SecretSeries:
         return combine("invert", self)
@@ -198,22 +303,32 @@ class SecretSeries(WithoutRows):
 
     abs = __abs__
 
-    def _with(self, values: Any, presence: Secret | None, categories: tuple[Any, ...] = ()) -> SecretSeries:
-        return SecretSeries(Cells(self.tracing.promote(values), presence, categories), self.rows, self.name)
+    def _with(self, values: Any, presence: Secret | None, *, is_nullable: bool = False) -> SecretSeries:
+        cells = Cells(self.tracing.promote(values), presence, type=PandasType("", is_nullable))
+        return SecretSeries(cells, self.rows, self.name, is_array=self.is_array)
+
+    def _with_numbers(self, values: Any, presence: Secret | None) -> SecretSeries:
+        return self._with(values, presence, is_nullable=self.cells.type.is_nullable)
+
+    def _equals(self, value: Any) -> SecretSeries:
+        """Return where the column has the value. That is False in a missing cell, whatever the column's type."""
+        return combine("equal", SecretSeries(self.cells._replace(type=PandasType()), self.rows, self.name), value)
 
     def copy(self) -> SecretSeries:
         return self.rename(self.name)
 
     def rename(self, name: str) -> SecretSeries:
-        return SecretSeries(self.cells, self.rows, name)
+        return SecretSeries(self.cells, self.rows, name, is_array=self.is_array)
 
     @checks_options
     def astype(self, dtype: Any) -> SecretSeries:
-        if self.cells.presence is not None and dtype not in (float, "float", "float64"):
+        is_float = dtype in (float, "float", "float64")
+        if not is_float and self._may_have_gaps():
             raise NotOnShares("a column with missing cells can become only float", fix="use dropna or fillna first")
         if dtype not in (int, float, bool, "int", "int64", "float", "float64", "bool"):
             raise unavailable(f"the type {dtype}")
-        return self._with(require_numbers(self.cells, self.name).astype(dtype), self.cells.presence)
+        presence = self.cells.presence if is_float else None
+        return self._with(require_numbers(self.cells, self.name).astype(dtype), presence)
 
     @checks_options
     def clip(self, lower: Any = None, upper: Any = None) -> SecretSeries:
@@ -221,7 +336,7 @@ class SecretSeries(WithoutRows):
             raise NotOnShares("the limits of clip must be numbers", fix="use np.minimum or np.maximum")
         if np.isscalar(lower) and np.isscalar(upper):
             lower, upper = sorted((lower, upper))
-        return self._with(np.clip(require_numbers(self.cells, self.name), lower, upper), self.cells.presence)
+        return self._with_numbers(np.clip(require_numbers(self.cells, self.name), lower, upper), self.cells.presence)
 
     @checks_options
     def between(self, left: Any, right: Any, inclusive: str = "both") -> SecretSeries:
@@ -232,12 +347,12 @@ class SecretSeries(WithoutRows):
         return combine("bitwise_and", is_above, is_below)
 
     def isin(self, values: Sequence[Any]) -> SecretSeries:
-        found = [combine("equal", self, value) for value in values]
+        found = [self._equals(value) for value in values]
         if not found:
             raise NotOnShares("isin needs at least one value", fix="list the values")
         while found[1:]:
             found.append(combine("bitwise_or", found.pop(0), found.pop(0)))
-        return found[0]
+        return self._with_numbers(found[0].cells.values, None)
 
     def notna(self) -> SecretSeries:
         return self._with(as_mask(self.cells.presence, self.cells.values), None)
@@ -259,7 +374,9 @@ class SecretSeries(WithoutRows):
     def fillna(self, value: Any) -> SecretSeries:
         if self.cells.presence is None:
             return self.copy()
-        return choose(self.notna(), self._with(require_numbers(self.cells, self.name), None), value).rename(self.name)
+        require_numbers(self.cells, self.name)
+        present = SecretSeries(self.cells._replace(presence=None), self.rows, self.name)
+        return choose(self.notna(), present, value).rename(self.name)
 
     @checks_options
     def where(self, cond: SecretSeries, other: Any = None) -> SecretSeries:
@@ -267,27 +384,38 @@ class SecretSeries(WithoutRows):
 
     @checks_options
     def mask(self, cond: SecretSeries, other: Any = None) -> SecretSeries:
-        return choose(self._with(read_mask(self.rows, cond), None), other, self).rename(self.name)
+        return choose(self._with(read_mask(self.rows, cond, missing=True), None), other, self).rename(self.name)
 
     def map(self, numbers: Any) -> SecretSeries:
-        """Replace each value by its number in a dict. The others become missing."""
+        """Replace each value by its number in a dict. The others become missing, unless the dict has a default."""
         if not isinstance(numbers, Mapping) or not numbers or any(isinstance(x, str) for x in numbers.values()):
             raise unavailable("map")
+        if hasattr(numbers, "__missing__") and getattr(numbers, "default_factory", True) is not None:
+            return self._map_with_default(numbers)
         # A term that is always 0 would count as a condition that no row meets, and suppress every result.
         terms = {value: number for value, number in numbers.items() if number != 0} or numbers
-        values = [combine("equal", self, value).cells.values * number for value, number in terms.items()]
+        values = [self._equals(value).cells.values * number for value, number in terms.items()]
         covers_all = bool(self.cells.categories) and numbers.keys() >= set(self.cells.categories)
         presence = self.cells.presence if covers_all else self.isin(list(numbers)).cells.values
         low, high = np.min([*numbers.values()]), np.max([*numbers.values()])
         # A later filter can follow the conditions through +, but not through a sum over stacked columns.
-        return self._with(np.clip(sum(values[1:], values[0]), low, high), presence)
+        return self._with_numbers(np.clip(sum(values[1:], values[0]), low, high), presence)
+
+    def _map_with_default(self, numbers: Any) -> SecretSeries:
+        """Map as pandas does with a defaultdict or a Counter, which gives even a missing cell the default."""
+        mapped = self.map(dict(numbers))
+        if mapped.cells.presence is None:
+            return mapped
+        if not isinstance(numbers, defaultdict | Counter):
+            raise NotOnShares("map cannot call __missing__ with a secret value", fix="use a dict, and then fillna")
+        return mapped.fillna(numbers.copy()[object()])
 
     @checks_options
     def rank(self) -> SecretSeries:
         x: Any = require_numbers(self.cells, self.name)
         keep = as_mask(both(self.rows.keep, self.cells.presence), x)
         (ranks,) = call_routine("ranks", [keep.value, require_exact(x.value, "rank")])
-        return self._with(Secret(self.tracing, ranks, True), self.cells.presence)
+        return self._with_numbers(Secret(self.tracing, ranks, True), self.cells.presence)
 
     @checks_options
     def quantile(self, q: Any = 0.5) -> Any:
@@ -313,11 +441,14 @@ class SecretSeries(WithoutRows):
     def value_counts(
         self, normalize: bool = False, sort: bool = True, ascending: bool = False, *, dropna: bool = True
     ) -> Any:
-        groups = group_rows({self.name: self.cells}, self.rows)
+        keys = {self.name: self.cells}
+        groups = add_empty_classes(group_rows(keys, self.rows), keys, self.rows)
         if not dropna and self.cells.presence is not None:
             is_missing: Any = both(self.rows.keep, ~self.cells.presence)
             masks: Any = np.concatenate([groups.masks, is_missing[:, None]], 1)
             groups = groups._replace(masks=masks, labels=[*groups.labels, np.nan])
+            if groups.is_listed is not None:
+                groups = groups._replace(is_listed=marked([*groups.is_listed, 0]))
         counts = groups.masks.sum(0)
         if normalize:
             found = groups.label(counts / (self.count() if dropna else self.size), "proportion")
@@ -374,10 +505,13 @@ def count_public_rows(rows: Rows) -> int:
     return rows.count
 
 
-def read_mask(rows: Rows, mask: Any) -> Secret:
+def read_mask(rows: Rows, mask: Any, *, missing: bool = False) -> Secret:
+    """Return a condition on these rows. A missing cell of a nullable one counts as `missing`."""
     if not isinstance(mask, SecretSeries):
         raise NotOnShares("rows can be selected only by a condition", fix="write a mask, such as t[t['age'] > 50]")
     rows.require_covered_by(mask.rows)
+    if mask.cells.type.is_nullable and mask.cells.is_boolean:
+        return SecretSeries(Cells(_fill_truth(mask, missing=missing)), mask.rows, mask.name).as_mask()
     return mask.as_mask()
 
 
@@ -412,4 +546,5 @@ def cut(x: Any, bins: Sequence[float], *, right: bool = True, labels: Sequence[A
     shown = [float(f"{edge:.15g}") if isinstance(edge, float) else edge for edge in edges]  # not 2.6500000000000004
     names = [f"({low}, {high}]" if right else f"[{low}, {high})" for low, high in pairwise(shown)]
     presence = both(x.cells.presence, has_passed[0] & ~has_passed[-1])
-    return SecretSeries(Cells(codes, presence, tuple(names if labels is None else labels)), x.rows, x.name)
+    cells = Cells(codes, presence, tuple(names if labels is None else labels), type=PandasType(is_categorical=True))
+    return SecretSeries(cells, x.rows, x.name)

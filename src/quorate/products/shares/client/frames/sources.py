@@ -6,13 +6,25 @@ import abc
 import contextlib
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 from quorate.crypto.digests import KEY_BYTES
 from quorate.errors import BadTable, NotOnShares
+from quorate.mpc.plans.checker import check
+from quorate.mpc.plans.reference import evaluate
 from quorate.products.shares.client.tracing.secret import Secret
 from quorate.tables import Column, DataTable
 from quorate.tables.frame_columns import FrameColumn, read_column, read_identifiers
+
+
+class PandasType(NamedTuple):
+    """What the dtype of a column would be in pandas, as far as that changes a result."""
+
+    truth: Literal["", "bool", "object"] = ""
+    """Whether integers stand for a boolean dtype, or booleans for objects, which pandas adds as numbers."""
+    is_nullable: bool = False
+    """Whether a missing cell is `pd.NA`, which stays missing in a comparison. Otherwise it is NaN."""
+    is_categorical: bool = False
 
 
 class ColumnSource(abc.ABC):
@@ -29,6 +41,9 @@ class ColumnSource(abc.ABC):
     @abc.abstractmethod
     def read_identifiers(self, name: str) -> Column | None:
         """Return the digests of a column of text, by which it is joined. Return None for a column of numbers."""
+
+    def find_type(self, name: str) -> PandasType:
+        return PandasType()
 
 
 class TableSource(ColumnSource):
@@ -50,15 +65,35 @@ class TableSource(ColumnSource):
                 return None
         return read_identifiers(self._table, name, bytes(KEY_BYTES))  # The digests are secret, so they need no salt.
 
+    def find_type(self, name: str) -> PandasType:
+        view = self._table.view(name)
+        dtype = view.source.pandas_types[view.position] if view.source.pandas_types else None
+        if dtype is None:
+            dtype = view.source.cells(view.position).dtype
+        return PandasType(
+            truth="bool" if dtype.kind == "b" else "",
+            is_nullable=str(getattr(dtype, "na_value", None)) == "<NA>",
+            is_categorical=view.is_text and view.source.find_categories(view.position) is not None,
+        )
+
 
 class Cells(NamedTuple):
     """A column. `presence` is False for a missing cell, whose value is then any number of the range. With `categories`,
-    a value is an index into them. `is_identifier` marks digests of text."""
+    a value is an index into them. `is_identifier` marks digests of text. No kept row has an `excluded` category."""
 
     values: Secret
     presence: Secret | None = None
     categories: tuple[Any, ...] = ()
     is_identifier: bool = False
+    type: PandasType = PandasType()
+    excluded: frozenset[Any] = frozenset()
+
+    @property
+    def is_boolean(self) -> bool:
+        """Whether the column has a boolean dtype in pandas."""
+        if self.type.truth:
+            return self.type.truth == "bool"
+        return bool(self.values.dtype == bool)
 
 
 class LazyColumn(NamedTuple):
@@ -90,7 +125,7 @@ class Rows:
 
     def require_covered_by(self, other: Rows) -> None:
         """Raise NotOnShares unless a column with the `other` rows has a value for each of these."""
-        is_same = other.keep is None or (self.keep is not None and _gate_of(self.keep) == _gate_of(other.keep))
+        is_same = other.keep is None or (self.keep is not None and gate_of(self.keep) == gate_of(other.keep))
         if other.origin is not self.origin or not is_same:
             fix = "take both from the same table after its last filter, or combine the tables with merge"
             raise NotOnShares("the two columns do not have the same rows", fix=fix)
@@ -100,8 +135,17 @@ def both(first: Secret | None, second: Secret | None) -> Secret | None:
     """Return the conjunction of two masks, where None is True for every row."""
     if first is None or second is None:
         return second if first is None else first
-    return first if _gate_of(first) == _gate_of(second) else first & second
+    return first if gate_of(first) == gate_of(second) else first & second
 
 
-def _gate_of(x: Any) -> int:
+def compute_locally(x: Any) -> Any:
+    """Return the integers of a secret, computed on this machine from a single owner's tables.
+
+    Use them only to refuse a program. If they chose a step, the plan would leak them to the operators.
+    """
+    plan, arrays = x.tracing.recording.plan([x.value.at])
+    return evaluate(check(plan), arrays)[0]
+
+
+def gate_of(x: Any) -> int:
     return int(x.value.at)

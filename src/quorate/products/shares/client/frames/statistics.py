@@ -13,6 +13,7 @@ from quorate.products.shares.client.frames.sources import Cells, Rows, both
 from quorate.products.shares.client.frames.summary import record_step
 from quorate.products.shares.client.tracing import row_functions
 from quorate.products.shares.client.tracing.arithmetic import product
+from quorate.products.shares.client.tracing.leak_check import marked
 from quorate.products.shares.client.tracing.routines.catalogue import call_routine
 from quorate.products.shares.client.tracing.routines.sorted_rows import GROUPS_MAX
 from quorate.products.shares.client.tracing.secret import ClientStep, Secret
@@ -40,10 +41,14 @@ class Grouping(NamedTuple):
     masks: Secret
     labels: list[Any]
     names: list[Any]
+    is_listed: Any = None
+    """For each label, 1 if its group appears even without rows."""
 
     def label(self, values: Any, name: object) -> Any:
         """Return one value for each group as a Summary. In a study, an empty group is suppressed and not left out."""
         sizes = None if self.masks.tracing.study_rows else self.masks.sum(0)
+        if self.is_listed is not None:
+            sizes = sizes + self.is_listed
         return record_step("groups", values, self.labels, self.names, name, sizes)
 
 
@@ -58,6 +63,28 @@ def group_rows(keys: dict[Any, Cells], rows: Rows) -> Grouping:
     masks = Secret(tracing, call_routine("groups", values)[0].read_as("b", 1), True)
     combined = list(itertools.product(*labels)) if labels[1:] else labels[0]
     return Grouping(masks if keep is None else masks & keep[:, None], combined, list(keys))
+
+
+def add_empty_classes(groups: Grouping, keys: dict[Any, Cells], rows: Rows) -> Grouping:
+    """Return the groups that `value_counts` lists. It has each class of a Categorical, even one without rows."""
+    if groups.masks.tracing.study_rows or not any(cells.type.is_categorical for cells in keys.values()):
+        return groups
+    levels = []
+    is_listed: Any = marked([1])
+    for name, cells in keys.items():
+        if cells.type.is_categorical:
+            levels.append(list(cells.categories))
+            occurs = marked([1] * len(cells.categories))
+        else:
+            levels.append(_list_labels(cells, name))
+            occurs = group_rows({name: cells}, rows).masks.sum(0) > 0
+        is_listed = (is_listed[:, None] * occurs[None, :]).reshape(-1)
+    labels = list(itertools.product(*levels)) if levels[1:] else levels[0]
+    masks: Any = groups.masks
+    if labels != groups.labels:  # The range of the column rules some classes out, so they have no masks yet.
+        places = {label: place for place, label in enumerate(groups.labels)}
+        masks = np.concatenate([masks, masks[:, :1] & False], 1)[:, marked([places.get(one, -1) for one in labels])]
+    return Grouping(masks, labels, groups.names, is_listed)
 
 
 def _list_labels(cells: Cells, name: object) -> list[Any]:
