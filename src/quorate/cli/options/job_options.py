@@ -89,7 +89,13 @@ FOR_CHAINS = replace(
 FOR_MODULES = Scope(PROGRAMS, deferred=PROJECTS | SPLITS)
 FOR_PROFILE = Scope(PROGRAMS | PROJECTS | SPLITS, excludes=("container",))
 FOR_CORES = Scope(SCRIPTS, only={Mode.CONTRACT | SPLITS: lambda count: count == 1}, excludes=("cpu_cores",))
-FOR_STDIN = replace(FOR_PROGRAMS, modes=(SCRIPTS | SPLITS | Mode.MODEL) & ~Mode.EACH)
+FOR_STDIN = Scope(
+    (SCRIPTS | SPLITS | Mode.MODEL) & ~Mode.EACH,
+    fixes={
+        SHARES: "only a Python function can run on secret shares, so pass its tables with --file instead of {option}; "
+        "for an .onnx model, keep {option} and use --privacy shares,split with --epsilon"
+    },
+)
 FOR_ARRAY = replace(FOR_PROGRAMS, modes=ONE_JOB | Mode.HERE | PROJECTS, deferred=SPLITS, excludes=("input",))
 FOR_ARRAY_TIME = Scope(FOR_ARRAY.modes, requires="array", fixes={FOR_ARRAY.modes | SPLITS: "use --run-seconds"})
 FOR_TIME = Scope(SCRIPTS | PROVIDERS | Mode.SHARES)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from pathlib import Path
-from random import Random
 from typing import Any
 
 import pytest
@@ -13,29 +12,24 @@ from msgspec.structs import replace
 pytest.importorskip("numpy", reason="needs the extra [shares]")
 
 import numpy as np
+from tests.support.shares.proposals import NETWORK, open_proposal
 
 import quorate.shares as qs
-from quorate.crypto.digests import value_digest
-from quorate.crypto.signing import Identity
 from quorate.errors import BadEpsilon, BadProposal, RevealingPlan
 from quorate.model.job_parts.mpc_plan import PlanStep
-from quorate.model.proposal_files import ProposalFile, ProposalSheet, ProposedColumn
-from quorate.model.serialization.codec import encode
-from quorate.model.shares.mpc_owners import DataOwner, OwnersProposal
-from quorate.model.signing.identity import Suite
+from quorate.model.proposal_files import ProposedColumn
 from quorate.mpc import field
 from quorate.mpc.plans.circuit import PRIMES
 from quorate.products.shares.client.owners import propose
 from quorate.products.shares.client.owners.noise import epsilon_of_all
-from quorate.products.shares.client.owners.proposal_folder import ProposalFolder, put, signed_by
+from quorate.products.shares.client.owners.proposal_folder import ProposalFolder
 from quorate.products.shares.client.owners.proposal_summary import ProposedWork
 from quorate.products.shares.client.owners.propose import AverageTerms, Proposed, average_of, study_of
 
 pytestmark = pytest.mark.slow
 
 
-ROWS, NETWORK = 40, bytes(32)
-PROPOSER = Identity.generate(Suite.ED25519, Random(1).randbytes)
+ROWS = 40
 FIRST = np.eye(ROWS, dtype=int)[0]
 
 
@@ -45,15 +39,8 @@ def traced(body: Callable[[Any, Any], Any], rows: int = ROWS, key: str = "id") -
 
 
 def read(folder: Path, proposed: Proposed, least: int = 0) -> dict[str, str]:
-    """As the second owner reads it. The first is the proposer, whose client has checked nothing."""
-    columns = tuple(one for own in proposed.columns.values() for one in own)
-    sheet = ProposalSheet(bytes(32), columns, *proposed[3:])
-    accounts = (PROPOSER.node_id, *(bytes([at]) * 32 for at in range(9)))
-    owners = tuple(DataOwner(name, key, len(own) + 1) for (name, own), key in zip(proposed.columns.items(), accounts))  # noqa: B905
-    terms = least or len(owners), ("k", "l", "m"), encode(proposed.plan), value_digest(sheet), 0
-    proposal = OwnersProposal(NETWORK, PROPOSER.node_id, owners, *terms)
-    put(folder, "proposal", encode(ProposalFile(proposal, sheet, *signed_by(PROPOSER, NETWORK, proposal))))
-    return ProposedWork(ProposalFolder(folder, NETWORK)).reading(1).lines
+    """As the second owner reads it."""
+    return open_proposal(folder, proposed, least).reading(1).lines
 
 
 @pytest.fixture
@@ -113,7 +100,7 @@ def test_an_owner_reads_the_formulas_and_declines_a_plan_that_differs_from_the_o
     assert lines["computes"].endswith("The operators suppress each that rests on fewer than 5 rows.")
     assert lines["result 1"] == "1 number: the number of rows where a.x < b.y"
     assert lines["result 2"] == "1 number: the quantiles 1 of b.y"
-    assert all(words in lines["reveals"] for words in ("difference between two results", "a maximum", "ONE PERSON"))
+    assert all(words in lines["reveals"] for words in ("difference between two results", "a maximum", "whole column"))
     work = ProposedWork(ProposalFolder(tmp_path, NETWORK))
     work.require_suppression(5)
     with pytest.raises(RevealingPlan, match="only below 5 rows, but you demand 10"):

@@ -292,7 +292,7 @@ def test_formulas_tell_the_two_rows_of_a_pair_apart():
 
     assert list(explain(propose_study(study, [expect_like(PEOPLE)] * 2, "numpy")).results) == [
         "the quantiles 1 of (the number of other rows where {a, b}.pay < other({a, b}.pay))",
-        "the number of rows where not a.odd",
+        "the number of rows where a.odd == 0",
     ]
 
 

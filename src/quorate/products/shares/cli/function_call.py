@@ -75,8 +75,8 @@ def _visible(value: Any) -> Iterator[str]:
             yield from _visible(item)
 
 
-def previewed(value: Any, tables: Sequence[DataTable], output: OutputOptions) -> int:
-    print_value(value, output, {"here": True, **report_tables(tables, output)})
+def previewed(value: Any, tables: Sequence[DataTable], output: OutputOptions, **more: Any) -> int:
+    print_value(value, output, {"here": True, **report_tables(tables, output), **more})
     if not output.json:
         render.note_field("done", "on this machine, with plain numpy; nothing was sent")
     return 0

@@ -195,7 +195,9 @@ def join(
         waiting = f"up to {how.wait:g} s for the proposer's job"
         job = foreground.run(lambda: joiner.keys_when_drawn(how.wait, lambda: render.note_field("waiting", waiting)))
     if output.json:
-        about = {"proposal": joiner.reading.id, "reading": joiner.reading.lines, **read}
+        reading = joiner.reading
+        about = {"proposal": reading.id, "reading": reading.lines, **read}
+        about |= {"opened_bits": reading.opened_bits, "parameters_from": reading.parameters_from}
         render.say_json({**about, "joined": joiner.has_joined, "job": job or None, "epsilon": joiner.epsilon_spent})
     elif job:
         _field(

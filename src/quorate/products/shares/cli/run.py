@@ -15,8 +15,8 @@ from quorate.errors import WrongArguments
 from quorate.products.shares.cli import function_call
 from quorate.products.shares.cli.arguments import argument_of, named, secrets_of
 from quorate.products.shares.cli.function_call import ReadyCall, previewed, ready
-from quorate.products.shares.cli.scripts import as_script, function_in
-from quorate.products.shares.client.program import SharesProgram
+from quorate.products.shares.cli.scripts import as_script, function_in, require_script
+from quorate.products.shares.client.program import SharesProgram, preview_call
 from quorate.products.shares.client.tracing.tracer import tables_in
 
 
@@ -46,12 +46,13 @@ def call_of(options: JobOptions, words: Sequence[str]) -> ReadyCall:
 def _preview(options: JobOptions, words: Sequence[str], output: OutputOptions) -> int:
     with as_script(path := _script(options, words)):
         program, arguments = _bind_arguments(path, options)
-        value = program.preview(**arguments)
-    return previewed(value, tables_in(arguments), output)
+        value, suppressed = preview_call(program, (), arguments)
+    return previewed(value, tables_in(arguments), output, study_would_suppress=[one._asdict() for one in suppressed])
 
 
 def _script(options: JobOptions, words: Sequence[str]) -> Path:
     program, arguments = job_draft.find_program(options, words)
+    require_script(Path(program))
     if arguments:
         fix = "pass --file TABLE, --secret NAME=value, or --arg NAME=value for values that the operators may see"
         raise WrongArguments("a function on secret shares takes only named arguments", field="arguments", fix=fix)

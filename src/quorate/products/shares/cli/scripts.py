@@ -24,13 +24,20 @@ MODULE = "__shares__"
 DEFINITIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef, ast.Import, ast.ImportFrom)
 
 
+def require_script(path: Path) -> None:
+    """Raise InvalidField unless the path names a Python script."""
+    if path.suffix.lower() == ".py":
+        return
+    said = f"{path.name} is not a Python script, and only a Python function can run on secret shares"
+    fix = "write a function with @qs.program: see docs/guides/privacy/shares.md"
+    if path.suffix.lower() == ".onnx":
+        fix = f"split the model, with --privacy shares,split, --input and --epsilon, or {fix}"
+    raise InvalidField(said, field="privacy", fix=fix)
+
+
 def function_in(path: Path, entry: str) -> tuple[str, SharesProgram]:
     """Load the script, and return the name and value of its `@qs.program` function. Call it inside `as_script`."""
-    if path.suffix.lower() != ".py":
-        said = f"{path.name} is not a Python script, and only a Python function can run on secret shares"
-        raise InvalidField(
-            said, field="privacy", fix="write a function with @qs.program: see docs/guides/privacy/shares.md"
-        )
+    require_script(path)
     statements = ast.parse(python_source(path), str(path)).body
     module = sys.modules[MODULE] = types.ModuleType(MODULE)
     module.__file__ = str(path)

@@ -14,7 +14,7 @@ import functools
 import inspect
 import sys
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Literal, Never, Unpack, overload
+from typing import TYPE_CHECKING, Any, Literal, Never, Unpack, overload
 
 from quorate.client.blocking import connect
 from quorate.client.client import Home, aconnect
@@ -33,6 +33,9 @@ from quorate.products.shares.client.sessions.postprocessing import finished
 from quorate.products.shares.client.tracing.secret import TRACING
 from quorate.products.shares.client.tracing.tracer import Traced, TraceOptions, trace
 from quorate.tables.fixed_point import PLACES_MAX
+
+if TYPE_CHECKING:
+    from quorate.products.shares.client.owners.study_preview import SuppressedResults
 
 
 class ProgramOptions(PlanOptions, total=False):
@@ -126,6 +129,17 @@ def _print_operators(job: str, operators: Sequence[str]) -> None:
         print(who, TWO_CAN_READ, file=sys.stderr)
 
 
+def preview_call(
+    program: SharesProgram, arguments: Sequence[Any], keywords: Mapping[str, Any]
+) -> tuple[Any, list[SuppressedResults]]:
+    """Compute a call on this machine. Return its value, and the parts of it that a study would suppress."""
+    from quorate.products.shares.client.owners.study_preview import report_suppressed  # It imports this module.
+
+    traced = program.trace(*arguments, **keywords)
+    value = finished(traced.finish, evaluate(check(traced.plan), traced.arrays))
+    return value, report_suppressed(program, arguments, keywords)
+
+
 class SharesProgram:
     """A function that is computed on secret shares. `quorate.shares.program` creates it.
 
@@ -206,12 +220,15 @@ class SharesProgram:
     def preview(self, /, *arguments: Any, **keywords: Any) -> Any:
         """Compute the value with plain numpy on this machine. This needs no network and costs nothing.
 
+        Nothing is suppressed here. For a study, or a program in the style of pandas, a warning names each result that a
+        study of these tables would suppress, and the rule.
+
         Args:
             *arguments: The positional arguments of the decorated function.
             **keywords: Its keyword arguments, and any options of `program` for this call.
         """
-        traced = self.trace(*arguments, **keywords)
-        return finished(traced.finish, evaluate(check(traced.plan), traced.arrays))
+        options, own = self._split(keywords)
+        return preview_call(SharesProgram(self._function, options), arguments, own)[0]
 
     def draft(self, /, *arguments: Any, **keywords: Any) -> Draft:
         """Return the job as a draft for `Client.submit` or `Client.run`. Read its result with `Result.value`.

@@ -3,6 +3,7 @@ and the signed terms. The only text from the proposer is the names of owners, co
 
 from __future__ import annotations
 
+import math
 import re
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -17,12 +18,11 @@ from quorate.products.shares.client.owners.noise import DELTA, DEVIATIONS_OF_ROO
 from quorate.products.shares.client.owners.proposal_folder import ProposalFolder
 from quorate.products.shares.client.studies.expansion import Expansion, expand
 from quorate.products.shares.client.studies.operations import OwnedColumn
-from quorate.products.shares.client.studies.risks import list_warnings
+from quorate.products.shares.client.studies.risks import ROWS_CAN_BE_READ, describe_bits, list_warnings
 from quorate.tables import Column, folded
 
 ROWS_PER_SUM, ROWS_MIN = 5, 10
 """The fewest rows per revealed sum, and in total. With fewer, the sums could nearly be solved for the rows."""
-TERMS_SHOWN = 12
 ID_DIGITS = 32
 ROUNDS_TO_INTEGERS = " "
 """Ends the name of a column for which a study declares 0 decimal places, so that owners round it; an undeclared one is
@@ -33,10 +33,18 @@ _PLAIN = re.compile(rf"\w[\w .%/-]{{0,{_NAME_LENGTH_MAX - 1}}}")
 
 @dataclass(frozen=True)
 class ProposalReading:
-    """A readable description of a proposal. `lines` maps each subject to its text. `id` is the value for `agree`."""
+    """A readable description of a proposal. `lines` maps each subject to its text. `id` is the value for `agree`.
+
+    Attributes:
+        opened_bits: The most bits that a study's results reveal about your table. It is None for an average, and for
+            the proposer.
+        parameters_from: The other owners whose secret numbers, such as a model, enter a formula on each of your rows.
+    """
 
     id: str
     lines: dict[str, str]
+    opened_bits: int | None = None
+    parameters_from: tuple[str, ...] = ()
 
     def __str__(self) -> str:
         return "\n".join(f"{name}: {text}" for name, text in self.lines.items())
@@ -174,7 +182,18 @@ class ProposedWork:
         proposer = f"key {proposal.proposer.hex()[:16]}" if own is None else self._name_owner(own)
         until = datetime.fromtimestamp(min(proposal.expires_ms // 1000, 2**37), UTC)
         others = "; ".join(self._gives(at) for at in range(len(self.own)) if at != position)
+        warning = opens = ""
+        bits = None
+        parameters_from: tuple[str, ...] = ()
+        if position is not None and position in self.others and not self.is_average:
+            warning = ROWS_CAN_BE_READ
+            bits = self._count_bits(position)
+            values = [self.columns[at] for at in self.own[position] if self.roles[at] in ("", "optional")]
+            opens = describe_bits(bits, self.shapes[position][0], values)
+            parameters_from = self._list_parameter_owners(position)
         lines = {
+            "warning": warning,
+            "opens": opens,
             "proposal": f"{name}, open until {until:%Y-%m-%d %H:%M} UTC",
             "computes": self._average() if self.is_average else self._study(),
             **self._list_results(),
@@ -184,7 +203,32 @@ class ProposedWork:
             "answer": f"Only the proposer learns the result, and can pass it on: {proposer}.",
             "reveals": self._reveals(position) if position is not None and position in self.others else "",
         }
-        return ProposalReading(name, {subject: text for subject, text in lines.items() if text})
+        return ProposalReading(name, {subject: text for subject, text in lines.items() if text}, bits, parameters_from)
+
+    def _count_bits(self, position: int) -> int:
+        """Return an upper bound on the information that a study's results have about one owner's table."""
+        if self._expansion:
+            return self._expansion.bits
+        own = set(self.own[position])
+        bits = 0.0
+        for term in self.sums:
+            if own.issuperset(term):
+                largest = math.prod(max(-self.columns[at].low, self.columns[at].high) for at in term)
+                signs = 2 if any(self.columns[at].low < 0 for at in term) else 1
+                bits += math.log2(signs * largest * self.shapes[position][0] + 1)
+            elif not own.isdisjoint(term):
+                bits += self._bits_of_mixed_sum
+        return math.ceil(bits)
+
+    @property
+    def _bits_of_mixed_sum(self) -> int:
+        """Nobody checks ranges in a study of sums, so another owner's column can fill all bits of a sum."""
+        return PRIMES[0].bit_length() * self.papers.inputs.circuit.primes
+
+    def _list_parameter_owners(self, position: int) -> tuple[str, ...]:
+        if self._expansion is None:
+            return ()
+        return tuple(sorted(self._expansion.parameters_from[self.papers.names[position]]))
 
     def _name_owner(self, position: int) -> str:
         owner = self.proposal.owners[position]
@@ -231,18 +275,21 @@ class ProposedWork:
                 f"{self.sheet.outline.min_rows} rows."
             )
         terms = sorted(self.sums, key=lambda term: (len(term), term))
-        shown = ", ".join(" * ".join(self.columns[at].name for at in term) for term in terms[:TERMS_SHOWN])
-        more = f", and {len(terms) - TERMS_SHOWN} more" if terms[TERMS_SHOWN:] else ""
-        return f"At most these {len(terms)} sums over all rows, and what follows from them: {shown}{more}."
+        shown = ", ".join(" * ".join(self.columns[at].name for at in term) for term in terms)
+        return f"At most these {len(terms)} sums over all rows, and what follows from them: {shown}."
 
     def _reveals(self, position: int) -> str:
         if self.is_average:
             return self._reveals_of_average()
         if self._expansion:
-            has_one_row = self.shapes[position] == (1,)
-            operations = self._expansion.operations
-            return " ".join(list_warnings(operations, has_one_row=has_one_row, is_matched=bool(self.sheet.key)))
-        own, circuit = set(self.own[position]), self.papers.inputs.circuit
+            warnings = list_warnings(
+                self._expansion.operations,
+                has_one_row=self.shapes[position] == (1,),
+                is_matched=bool(self.sheet.key),
+                parameters_from=self._list_parameter_owners(position),
+            )
+            return " ".join(warnings)
+        own = set(self.own[position])
         yours = [set(term) for term in self.sums if own & set(term)]
         words = f"The proposer can learn {len(yours)} sums with your columns, exactly and without noise."
         if any(len(term & own) > 1 for term in yours):
@@ -250,7 +297,7 @@ class ProposedWork:
         if not (mixed := sum(not term <= own for term in yours)):
             return f"{words} Anyone who knows all your other rows can compute the remaining one."
         # The text states bits first: its count of values rests on the proposer's ranges, which may be too wide.
-        bits, values = mixed * PRIMES[0].bit_length() * circuit.primes, len(own) * self.shapes[position][0]
+        bits, values = mixed * self._bits_of_mixed_sum, len(own) * self.shapes[position][0]
         width = min(max(1, (self.columns[at].high - self.columns[at].low).bit_length()) for at in own)
         return (
             f"{words} {mixed} of them mix your columns with those of others. An owner that lies about its own columns "

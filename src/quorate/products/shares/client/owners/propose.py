@@ -44,7 +44,7 @@ from quorate.products.shares.client.program import SharesProgram, choose_tracing
 from quorate.products.shares.client.sessions.postprocessing import Earlier, packed
 from quorate.products.shares.client.studies.expansion import expand
 from quorate.products.shares.client.studies.operations import OwnedColumn
-from quorate.products.shares.client.studies.stand_ins import ExpectedTable, StandIn
+from quorate.products.shares.client.studies.stand_ins import ExpectedTable, StandIn, resize
 from quorate.products.shares.client.tracing.tracer import Traced, trace
 from quorate.tables import Column, column_of
 from quorate.tables.fixed_point import FOUND_PLACES_MAX
@@ -70,10 +70,11 @@ class Proposed(NamedTuple):
     outline: StudyOutline | None = None
 
 
-def study_of(program: SharesProgram, min_rows: int | None = None) -> Proposed:
+def study_of(program: SharesProgram, min_rows: int | None = None, rows: Mapping[str, int] | None = None) -> Proposed:
     """Trace a study. Each parameter with an `expect` default names an owner, with hyphens for underscores.
 
-    It gets an outline if it does more than add up products, has the style of pandas, or `min_rows` is given.
+    It gets an outline if it does more than add up products, has the style of pandas, or `min_rows` is given. For a
+    preview, `rows` replaces the declared number of rows of each parameter.
     """
     if not isinstance(program, SharesProgram):
         raise InvalidField(
@@ -87,8 +88,9 @@ def study_of(program: SharesProgram, min_rows: int | None = None) -> Proposed:
             field=option,
             fix="pass the option to propose or to gather instead",
         )
-    defaults = {name: one.default for name, one in inspect.signature(program).parameters.items()}
-    expected = {name: one for name, one in defaults.items() if isinstance(one, ExpectedTable)}
+    expected = find_expected(program)
+    if rows:
+        expected = {name: resize(one, rows[name]) for name, one in expected.items()}
     if len(expected) < 2:
         fix = "give each owner a parameter such as clinic_b=qs.expect(200, {'age': (0, 120)}); " + _ONE_TABLE
         raise WrongArguments("a study needs at least two owners", field="study", fix=fix)
@@ -100,6 +102,12 @@ def study_of(program: SharesProgram, min_rows: int | None = None) -> Proposed:
         with contextlib.suppress(BadPlan, RevealingPlan):  # A study of sums stays one that older releases can join.
             return study.propose_sums()
     return study.propose_outline(MIN_ROWS if min_rows is None else require_min_rows(min_rows))
+
+
+def find_expected(program: SharesProgram) -> dict[str, ExpectedTable]:
+    """Return the tables that the parameters of a program declare with `expect`."""
+    defaults = {name: one.default for name, one in inspect.signature(program).parameters.items()}
+    return {name: one for name, one in defaults.items() if isinstance(one, ExpectedTable)}
 
 
 class _Study:

@@ -119,13 +119,13 @@ def packed(values: Sequence[tuple[Any, ...]], result: Any) -> bytes:
     return pack(([_tagged(value) for value in values], _tagged(result)), "the result")
 
 
-def finished(finish: bytes, arrays: Sequence[Any]) -> Any:
+def finished(finish: bytes, arrays: Sequence[Any], *, warns: bool = True) -> Any:
     """Apply the serialized steps `finish` to the plan's integer outputs, and return the program's value."""
     steps, result = unpack(finish)
     values = _Values(arrays)
     for step in steps:
         values.add(step)
-    if values.suppressed:
+    if values.suppressed and warns:
         print_warning(SUPPRESSED)
     return _untagged(result, values.show)
 

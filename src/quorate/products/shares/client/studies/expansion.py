@@ -6,8 +6,9 @@ plan, so the range checks and the suppression are there, and the description is 
 
 from __future__ import annotations
 
+import math
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from itertools import groupby
 from typing import Any, NamedTuple
 
@@ -17,12 +18,22 @@ from quorate.errors import BadPlan
 from quorate.model.job_parts.mpc_plan import Plan
 from quorate.model.shares.study_outline import OutlineStep, StudyOutline
 from quorate.mpc.plans.arrays import constant_array
+from quorate.mpc.plans.checker import check
+from quorate.mpc.plans.reference import evaluate
 from quorate.mpc.plans.several_owners import owned_plan
 from quorate.products.shares.client.studies import formulas, layouts
 from quorate.products.shares.client.studies.formulas import Described, Formula, Glossary
 from quorate.products.shares.client.studies.layouts import Layout
 from quorate.products.shares.client.studies.operations import KNOWN, MODELS, OwnedColumn, require
-from quorate.products.shares.client.studies.suppression import Guard, Guarded, Suppression, guard_rows, reveal
+from quorate.products.shares.client.studies.suppression import (
+    Guard,
+    Guarded,
+    Rule,
+    Suppression,
+    count_doubts,
+    guard_rows,
+    reveal,
+)
 from quorate.products.shares.client.tracing.recorder import Recording
 from quorate.products.shares.client.tracing.routines.catalogue import ROUTINES
 from quorate.products.shares.client.tracing.routines.fixed import Fixed
@@ -36,13 +47,17 @@ ROWS_PER_NUMBER = 2
 class Expansion(NamedTuple):
     """A study's plan. `results` has the count of opened numbers by their description, which may use `definitions`.
 
-    `operations` are those of the outline, and "pairs" if it compares each row with every other.
+    `operations` are those of the outline, and "pairs" if it compares each row with every other. `bits` bounds the
+    information in the results. `parameters_from` has, for each owner, the other owners whose secret numbers enter a
+    formula on each of its rows.
     """
 
     plan: Plan
     results: dict[str, int]
     definitions: dict[str, str]
     operations: frozenset[str]
+    bits: int
+    parameters_from: dict[str, frozenset[str]]
 
 
 class _Value(NamedTuple):
@@ -50,6 +65,8 @@ class _Value(NamedTuple):
     layout: Layout
     guard: Guard
     formula: Formula
+    owners: frozenset[str] = frozenset()
+    """The owners on whose tables the value depends."""
     is_model: bool = False
 
 
@@ -58,12 +75,9 @@ def expand(outline: StudyOutline, columns: Sequence[OwnedColumn]) -> Expansion:
     for owned in columns:
         message = f"{owned.owner} has fewer than {outline.min_rows} rows, so sums over them would reveal too much"
         require(not 1 < owned.given.shape[0] < outline.min_rows, message, "use a table with a row for each person")
-    expander = _Expander(outline.min_rows)
+    expander = _Expander(outline, columns, frozenset(Rule))
     try:
-        expander.add_inputs(columns, outline)
-        for step in outline.steps:
-            expander.add_step(step)
-        outputs = [expander.values[at] for at in outline.outputs]
+        outputs = expander.run([np.broadcast_to(0, owned.given.shape) for owned in columns])
     except (ValueError, IndexError, ZeroDivisionError, OverflowError) as error:  # an outline that no tracer has made
         raise BadPlan(f"the study's outline is invalid: {error}", field="outline") from None
     results = _describe_results(outputs, columns)
@@ -73,8 +87,41 @@ def expand(outline: StudyOutline, columns: Sequence[OwnedColumn]) -> Expansion:
     by_owner = [[at for at, _ in own] for _, own in groupby(enumerate(columns), lambda pair: pair[1].owner)]
     operations = {step.operation for step in outline.steps}
     operations |= {"pairs" for one in expander.values if len(one.layout.row_axes) > 1}
-    definitions = {name: text for text, name in expander.glossary.definitions.items()}
-    return Expansion(owned_plan(plan, by_owner), results, definitions, frozenset(operations))
+    definitions = {name: text for text, name in (expander.glossary.definitions | expander.glossary.lists).items()}
+    bits = math.ceil(sum(map(_count_bits, outputs)))
+    return Expansion(
+        owned_plan(plan, by_owner), results, definitions, frozenset(operations), bits, expander.parameters_from
+    )
+
+
+def _count_bits(output: _Value) -> float:
+    """Return the most information that an output can carry. Being suppressed is one more outcome of each element.
+
+    The operators check the range of every input, so the range of the output holds even if an owner lies.
+    """
+    gate = output.x.gate
+    outcomes = gate.high - gate.low + 1 + bool(output.guard.doubts)
+    return gate.size * math.log2(outcomes)
+
+
+def find_hidden(
+    outline: StudyOutline, columns: Sequence[OwnedColumn], arrays: Sequence[Any], rules: Collection[Rule]
+) -> list[Any]:
+    """Return for each output which elements these rules suppress, if the columns have the integers in `arrays`."""
+    expander = _Expander(outline, columns, rules)
+    outputs = expander.run(arrays)
+    hidden = [np.zeros(one.x.shape, bool) for one in outputs]
+    doubts = {at: count_doubts(one.guard) for at, one in enumerate(outputs) if one.guard.doubts}
+    if doubts:
+        for at, count in zip(doubts, expander.compute(list(doubts.values())), strict=True):
+            hidden[at] |= count > 0
+    return hidden
+
+
+def compute_outputs(outline: StudyOutline, columns: Sequence[OwnedColumn], arrays: Sequence[Any]) -> list[Any]:
+    """Return the integers of each output without suppression, if the columns have the integers in `arrays`."""
+    expander = _Expander(outline, columns, ())
+    return expander.compute([one.x for one in expander.run(arrays)])
 
 
 def _describe_results(outputs: Sequence[_Value], columns: Sequence[OwnedColumn]) -> dict[str, int]:
@@ -94,25 +141,41 @@ def _describe_results(outputs: Sequence[_Value], columns: Sequence[OwnedColumn])
 
 
 class _Expander:
-    def __init__(self, min_rows: int) -> None:
+    def __init__(self, outline: StudyOutline, columns: Sequence[OwnedColumn], rules: Collection[Rule]) -> None:
         self.recording = Recording(None)
         self.glossary = Glossary()
         self.values: list[_Value] = []
-        self._suppression = Suppression(min_rows)
+        self.parameters_from = {owned.owner: frozenset[str]() for owned in columns}
+        self._tables = {owned.owner: owned.table for owned in columns}
+        self._outline = outline
+        self._columns = columns
+        self._suppression = Suppression(outline.min_rows, rules)
 
-    def add_inputs(self, columns: Sequence[OwnedColumn], outline: StudyOutline) -> None:
-        for owned in columns:
-            at = self.recording.input(np.broadcast_to(0, owned.given.shape), owned.given.low, owned.given.high)
+    def run(self, arrays: Sequence[Any]) -> list[_Value]:
+        """Record the outline on columns with these integers, and return its outputs."""
+        self._add_inputs(arrays)
+        for step in self._outline.steps:
+            self._add_step(step)
+        return [self.values[at] for at in self._outline.outputs]
+
+    def compute(self, values: Sequence[Fixed]) -> list[Any]:
+        """Compute the integers of recorded values on this machine."""
+        plan, arrays = self.recording.plan([x.at for x in values])
+        return evaluate(check(plan), arrays)
+
+    def _add_inputs(self, arrays: Sequence[Any]) -> None:
+        for owned, integers in zip(self._columns, arrays, strict=True):
+            at = self.recording.input(integers, owned.given.low, owned.given.high)
             x = Fixed(self.recording, at).step("check_range")
             layout = layouts.lay_out_input(owned)
             guard = guard_rows(x, layout, Guard(), is_chosen=owned.column.role != "presence")
-            self.values.append(_Value(x, layout, guard, formulas.describe_input(owned)))
-        for constant in outline.constants:
+            self.values.append(_Value(x, layout, guard, formulas.describe_input(owned), frozenset({owned.owner})))
+        for constant in self._outline.constants:
             x = Fixed(self.recording, self.recording.constant(constant_array(constant)))
             formula = formulas.describe_constant(constant, x.gate)
             self.values.append(_Value(x, layouts.lay_out_public(x.gate), Guard(), formula))
 
-    def add_step(self, step: OutlineStep) -> None:
+    def _add_step(self, step: OutlineStep) -> None:
         name: Any = step.operation
         require(name in KNOWN, f"this software cannot explain the operation {name[:40]!r}", "upgrade Quorate")
         given = [self.values[at] for at in step.operands]
@@ -124,5 +187,20 @@ class _Expander:
         results = [x.with_point(0) for x in scaled]
         found = layouts.lay_out(step, [(one.x.gate, one.layout) for one in given], [x.gate for x in results])
         guards = self._suppression.guard(step, [Guarded(*one[:3]) for one in given], results, found[-1])
-        texts = self.glossary.describe(step, [Described(one.x.gate, one.layout, one.formula) for one in given], scaled)
-        self.values += [_Value(*each, name in MODELS) for each in zip(results, found, guards, texts, strict=True)]
+        operands = [Described(one.x.gate, one.layout, one.formula, one.x.at) for one in given]
+        texts = self.glossary.describe(step, operands, scaled)
+        self._note_parameters(given)
+        owners = frozenset[str]().union(*(one.owners for one in given))
+        for each in zip(results, found, guards, texts, strict=True):
+            self.values.append(_Value(*each, owners, name in MODELS))
+
+    def _note_parameters(self, given: Sequence[_Value]) -> None:
+        """Record whose secret numbers a step combines with whose rows.
+
+        A summary counts like a table of one row, because an owner can steer the mean of its rows to any parameter.
+        """
+        suppliers = {owner for one in given if not one.layout.row_axes for owner in one.owners}
+        for one in given:
+            for owner in one.owners:
+                if self._tables[owner] in one.layout.unsummed:
+                    self.parameters_from[owner] |= suppliers - {owner}

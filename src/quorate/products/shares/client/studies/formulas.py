@@ -6,7 +6,7 @@ whole value, so results are described up to a constant factor.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from fractions import Fraction
 from typing import NamedTuple
 
@@ -30,9 +30,11 @@ from quorate.products.shares.client.tracing.routines.fixed import Fixed
 INLINE_CHARACTERS_MAX = 160
 """A longer formula gets a name, and a line of its own."""
 DEFINITIONS_MAX = 40
-NUMBERS_SHOWN = 12
+INLINE_NUMBERS_MAX = 12
+"""A longer list gets a name, and a line of its own. No list is cut, because its end could hide what it opens."""
 _UNSEEN_ROUNDING = 1 << 14
 _FACTOR_BITS_MAX = 400
+_READABLE_DENOMINATOR_MAX = 10**6
 _TOO_INTRICATE = "the plan is too intricate to be explained to an owner", "use fewer steps, or a named analysis"
 _SIGNS = {"add": "+", "subtract": "-", "less": "<", "equal": "=="}
 _OPPOSITES = {"less": ">=", "equal": "!="}
@@ -51,7 +53,8 @@ _UNUSED_OPERANDS = {"trials": "1", "weights": "1", "offset": "0", "strata": "0"}
 
 
 class Formula(NamedTuple):
-    """The integers of a value are `factor` times what `text` says. A public value has its `numbers` instead.
+    """The integers of a value are `factor` times what `text` says. A public value has its `numbers`, and a text
+    only if they are a named list.
 
     `opposite` is the text of the negation of a condition. If the value is an unchanged `column` of its `owners`, that
     is its name, and `is_presence` says that the value tells only which of its cells are there.
@@ -71,9 +74,9 @@ class Formula(NamedTuple):
     def show(self, factor: Fraction | None = None, *, is_nested: bool = True) -> str:
         """Return the text for the integers divided by `factor`, which is by default the formula's own."""
         ratio = self.factor / (factor or self.factor)
-        if self.numbers:
-            shown = [_format_exactly(number * ratio) for number in self.numbers[:NUMBERS_SHOWN]]
-            return shown[0] if len(shown) == 1 else f"[{', '.join(shown + ['...'] * (len(self.numbers) > len(shown)))}]"
+        if self.numbers and not self.text:
+            shown = [_format_exactly(number * ratio) for number in self.numbers]
+            return shown[0] if len(shown) == 1 else f"[{', '.join(shown)}]"
         if ratio != 1:
             return f"{_format_exactly(ratio)} * {self.show()}"
         return self.text if self.is_atom or not is_nested else f"({self.text})"
@@ -86,9 +89,12 @@ def _format_exactly(number: Fraction) -> str:
 
 
 class Described(NamedTuple):
+    """An operand of a step. `at` is the number of its gate."""
+
     gate: Gate
     layout: Layout
     formula: Formula
+    at: int
 
 
 def describe_input(owned: OwnedColumn) -> Formula:
@@ -107,7 +113,7 @@ def _name_column(owners: Sequence[str], name: str, is_presence: bool) -> str:
 
 
 def describe_constant(constant: PlanConstant, gate: Gate) -> Formula:
-    numbers = [gate.low] if gate.low == gate.high else constant_array(constant).ravel()[: NUMBERS_SHOWN + 1].tolist()
+    numbers = [gate.low] if gate.low == gate.high else constant_array(constant).ravel().tolist()
     return Formula(numbers=tuple(numbers))
 
 
@@ -126,14 +132,21 @@ def _show_each(given: Sequence[Described], *, is_nested: bool = True) -> tuple[l
 
 
 class Glossary:
-    """Describes steps. `definitions` has the long formulas, each with the name that stands for it in later ones."""
+    """Describes steps. `definitions` has the long formulas and `lists` the long lists, each with the name that stands
+    for it in later formulas."""
 
     def __init__(self) -> None:
         self.definitions: dict[str, str] = {}
+        self.lists: dict[str, str] = {}
+        self._named_lists: dict[int, Formula] = {}
+        self._differences: dict[int, Sequence[Described]] = {}
+        """The two sides of each difference that can be only -1, 0 or 1, by the number of its gate."""
 
     def describe(self, step: OutlineStep, given: Sequence[Described], results: Sequence[Fixed]) -> list[Formula]:
-        given = [one._replace(formula=self._shorten(one.formula)) for one in given]
         name, gate = step.operation, results[0].gate
+        if name == "take":  # Its formula does not mention the indexes.
+            given = given[:1]
+        given = [one._replace(formula=self._shorten(self._name_list(one))) for one in given]
         if gate.low == gate.high:
             return [Formula(numbers=(gate.low,))] * len(results)
         if len({len(one.gate.shape) - at for one in given for at in one.layout.row_axes}) > 1 and name in ELEMENTWISE:
@@ -144,9 +157,30 @@ class Glossary:
             return [_describe_sum(step, given)]
         if name in ("divide", "sqrt", "log", "exp", "sigmoid"):
             return [_describe_function(name, given, Fraction(2) ** results[0].point)]
+        if name == "subtract" and gate.low >= -1 and gate.high <= 1 and _is_exact_secret(given[0]):
+            self._differences[results[0].at] = given
+        if name == "multiply" and given[0].at == given[1].at and given[0].at in self._differences:
+            # The square of such a difference is 1 exactly where its sides differ. The tracer compares flags this way.
+            return [_negate(_describe_arithmetic("equal", self._differences[given[0].at]))]
         if name in (*_SIGNS, "multiply", "negate", "absolute", "maximum", "minimum", "select"):
             return [_describe_arithmetic(name, given)]
-        return _describe_routine(step, given, results)
+        return _describe_routine(step, given, results, self._show_list)
+
+    def _show_list(self, numbers: tuple[int, ...], factor: Fraction) -> str:
+        """Return the numbers divided by `factor`, or the name of that list if it is long."""
+        text = Formula(numbers=numbers).show(factor)
+        if len(numbers) <= INLINE_NUMBERS_MAX:
+            return text
+        return self.lists.setdefault(text, f"list{len(self.lists) + 1}")
+
+    def _name_list(self, value: Described) -> Formula:
+        """Return the formula of a value, with a name if it is a long list. Each list is formatted only once."""
+        formula = value.formula
+        if len(formula.numbers) <= INLINE_NUMBERS_MAX or formula.text:
+            return formula
+        if value.at not in self._named_lists:
+            self._named_lists[value.at] = formula._replace(text=self._show_list(formula.numbers, Fraction(1)))
+        return self._named_lists[value.at]
 
     def _shorten(self, formula: Formula) -> Formula:
         require(max(formula.factor.as_integer_ratio()).bit_length() <= _FACTOR_BITS_MAX, *_TOO_INTRICATE)
@@ -155,6 +189,10 @@ class Glossary:
         name = self.definitions.setdefault(formula.text, f"value{len(self.definitions) + 1}")
         require(len(self.definitions) <= DEFINITIONS_MAX, *_TOO_INTRICATE)
         return formula._replace(text=name, is_atom=True, opposite="")
+
+
+def _is_exact_secret(value: Described) -> bool:
+    return value.gate.secret and not value.formula.was_rounded
 
 
 def _mark_other_row(value: Described) -> Described:
@@ -174,7 +212,9 @@ def _describe_move(step: OutlineStep, given: Sequence[Described]) -> Formula:
         return Formula(f"round({first.show(first.factor / factor, is_nested=False)})", was_rounded=True)
     if step.operation == "concatenate":
         texts, factor = _show_each(given, is_nested=False)
-        is_one_column = len({(x.column, x.is_presence, x.factor) for _, _, x in given}) == 1 and first.column
+        # With different lists of categories, one label would stand for different values in the owners' tables.
+        kinds = {(x.column, x.is_presence, x.factor, x.categories) for x in (one.formula for one in given)}
+        is_one_column = len(kinds) == 1 and first.column
         if is_one_column and step.attributes[0] in given[0].layout.row_axes:
             owners = [owner for one in given for owner in one.formula.owners]
             return first._replace(text=_name_column(owners, first.column, first.is_presence), owners=tuple(owners))
@@ -207,8 +247,21 @@ def _describe_function(name: str, given: Sequence[Described], factor: Fraction) 
     if name == "divide":
         y = given[1].formula
         return Formula(f"{x.show()} / {y.show()}", factor * x.factor / y.factor, is_atom=False)
-    unit = Fraction(1 << ARGUMENT_POINT if name in ("exp", "sigmoid") else 1)
+    unit = _find_argument_unit(x) if name in ("exp", "sigmoid") else Fraction(1)
     return Formula(f"{name}({x.show(unit, is_nested=False)})", factor)
+
+
+def _find_argument_unit(argument: Formula) -> Fraction:
+    """Return the unit in which to show the argument of exp or of the sigmoid.
+
+    Its conversion to binary leaves a factor such as 1 + 2^-50, which is shown with nine digits. That factor scales the
+    whole argument, so no term can hide in its other digits: they change the result by less than the function's error.
+    """
+    unit = Fraction(1 << ARGUMENT_POINT)
+    ratio = argument.factor / unit
+    if ratio.denominator <= _READABLE_DENOMINATOR_MAX:
+        return unit
+    return argument.factor / Fraction(f"{float(ratio):.9g}")
 
 
 def _describe_arithmetic(name: str, given: Sequence[Described]) -> Formula:
@@ -265,7 +318,12 @@ def _describe_choice(given: Sequence[Described], numbers: Sequence[int | None]) 
     return Formula(f"{if_true} if {condition.show()} else {if_false}", factor, is_atom=False)
 
 
-def _describe_routine(step: OutlineStep, given: Sequence[Described], results: Sequence[Fixed]) -> list[Formula]:
+def _describe_routine(
+    step: OutlineStep,
+    given: Sequence[Described],
+    results: Sequence[Fixed],
+    show_list: Callable[[tuple[int, ...], Fraction], str],
+) -> list[Formula]:
     name = step.operation
     texts = [one.formula.show() for one in given]
     if name == "groups":
@@ -279,10 +337,10 @@ def _describe_routine(step: OutlineStep, given: Sequence[Described], results: Se
     if name == "ranks":
         text, factor = f"the rank of {texts[1]}", Fraction(2)
     elif name == "quantiles":
-        levels = Formula(numbers=step.attributes[1:]).show(Fraction(step.attributes[0]))
+        levels = show_list(step.attributes[1:], Fraction(step.attributes[0]))
         text, factor = f"the quantiles {levels} of {texts[1]}", given[1].formula.factor * step.attributes[0]
     elif name == "kaplan_meier":
-        times = Formula(numbers=step.attributes).show(given[1].formula.factor)
+        times = show_list(step.attributes, given[1].formula.factor)
         text = (
             f"the Kaplan-Meier estimate and its variance at {times}, for the time {texts[1]} and the event {texts[2]}"
         )

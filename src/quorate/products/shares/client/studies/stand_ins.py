@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from fractions import Fraction
 from typing import Any
 
@@ -75,12 +75,17 @@ def expect(
     return ExpectedTable(stand_in, key, frozenset(map(stand_in.title, places or {})), identifiers, optional)
 
 
-def _copy(stand_in: DataTable) -> DataTable:
+def resize(expected: ExpectedTable, rows: int) -> ExpectedTable:
+    """Return the same description for another number of rows."""
+    return replace(expected, stand_in=_copy(expected.stand_in, rows))
+
+
+def _copy(stand_in: DataTable, rows: int) -> DataTable:
     listed = {name: one.categories for name, one in stand_in.items() if one.categories}
     numbers = {name: one for name, one in stand_in.items() if name not in listed}
     ranges = {name: [Fraction(end, 10**one.places) for end in (one.low, one.high)] for name, one in numbers.items()}
-    cells = {name: np.repeat(listed[name][0], stand_in.rows) for name in listed}
-    cells |= {name: one.values for name, one in numbers.items()}
+    cells = {name: np.repeat(listed[name][0], rows) for name in listed}
+    cells |= {name: np.resize(one.values, rows) for name, one in numbers.items()}
     places = {name: one.places for name, one in numbers.items()}
     return table({name: cells[name] for name in stand_in}, places=places, ranges=ranges, categories=listed)
 
@@ -89,7 +94,7 @@ class StandIn(ColumnSource):
     """One owner's table. It has columns of its own, because one description may serve several owners."""
 
     def __init__(self, expected: ExpectedTable) -> None:
-        self.table = _copy(expected.stand_in)
+        self.table = _copy(expected.stand_in, expected.stand_in.rows)
         self.names = list(self.table)
         self.rows = self.table.rows
         self.origin = expected.key or self

@@ -8,7 +8,8 @@ or for enough. Otherwise `1 + x * (id == 7)` would count as a sum over all rows.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from enum import Enum
 from typing import NamedTuple, TypeAlias
 
 from quorate.model.shares.study_outline import OutlineStep
@@ -19,6 +20,21 @@ from quorate.products.shares.client.tracing.routines.survival import count_spars
 
 ROWS_PER_COEFFICIENT = 3
 """With fewer rows, a model's coefficients come close to describing single ones."""
+
+
+class Rule(Enum):
+    """The reasons for which a result is suppressed. Each value describes one, given the minimum number of rows."""
+
+    ROWS = "a result needs at least {min_rows} rows, and a count or rate at least {min_rows} events"
+    CONDITION = (
+        "a flag, category or comparison within a result must hold in at least {min_rows} of its rows, and fail in none "
+        "or at least {min_rows}"
+    )
+    COEFFICIENTS = "a regression needs at least {min_rows} rows, and three for each coefficient"
+    OVERLAP = "each flag of a regression, and the overlap of any two, must have no row, or at least {min_rows}"
+    REFERENCE = "the reference category of a regression must have no row, or at least {min_rows}"
+    RISK_SET = "a survival curve needs at least {min_rows} rows at risk, at its time and at each event before"
+    EVENTS = "a Cox regression needs at least {min_rows} events at which another row is at risk"
 
 
 class Condition(NamedTuple):
@@ -68,6 +84,11 @@ def reveal(x: Fixed, guard: Guard) -> Fixed:
     return flagged * _add(guard.doubts).less(1) if guard.doubts else flagged
 
 
+def count_doubts(guard: Guard) -> Fixed:
+    """Return a value that is positive where the guarded one is hidden. The guard must have doubts."""
+    return _add(guard.doubts)
+
+
 def _add(doubts: Sequence[Fixed]) -> Fixed:
     return sum(doubts[1:], doubts[0])
 
@@ -90,10 +111,12 @@ def _spread(condition: Condition, shape: tuple[int, ...]) -> Condition:
 
 
 class Suppression:
-    """Derives the guards of a study's steps, for this minimum number of rows."""
+    """Derives the guards of a study's steps, for this minimum number of rows. A study has all `rules`, but a preview
+    applies one at a time to find out which of them hides a result."""
 
-    def __init__(self, min_rows: int) -> None:
+    def __init__(self, min_rows: int, rules: Collection[Rule]) -> None:
         self._min_rows = min_rows
+        self._rules = rules
         self._sources: dict[Fixed, Fixed] = {}
         """For each value that is a function of one column, that column."""
 
@@ -127,9 +150,9 @@ class Suppression:
         if len(sources) == 1:
             self._sources[x] = sources.pop()
 
-    def _doubt(self, count: Fixed, least: int = 0) -> Iterator[Fixed]:
+    def _doubt(self, rule: Rule, count: Fixed, least: int = 0) -> Iterator[Fixed]:
         least = max(least, self._min_rows)
-        if count.gate.low < least:
+        if rule in self._rules and count.gate.low < least:
             require(count.gate.secret, f"a result rests on fewer than {least} rows", "use more rows")
             yield count.less(least)
 
@@ -137,8 +160,8 @@ class Suppression:
         """Yield the doubts about conditions on the rows of the mask."""
         for holds, is_chosen in conditions:
             holding = count(mask * holds)
-            yield from self._doubt(holding)
-            if is_chosen:
+            yield from self._doubt(Rule.CONDITION, holding)
+            if is_chosen and Rule.CONDITION in self._rules:
                 yield self._is_few(count(mask) - holding)
 
     def _retire(self, value: Guarded) -> tuple[Fixed, ...]:
@@ -213,7 +236,7 @@ class Suppression:
                 first, *others = (mask if other == at else own for other, own in enumerate(masks))
                 return first.step(step.operation, *others, attributes=step.attributes)  # type: ignore[arg-type]
 
-            doubts += self._doubt(count(masks[at]))
+            doubts += self._doubt(Rule.ROWS, count(masks[at]))
             doubts += self._check(masks[at], one.guard.conditions, count)
         return Guard(doubts=tuple(dict.fromkeys(doubts)))
 
@@ -231,7 +254,7 @@ class Suppression:
     def _check_overlaps(self, keep: Fixed, covariates: Sequence[Guarded]) -> Iterator[Fixed]:
         """A model opens the sum of the product of each two covariates, which rests on the rows where neither is 0."""
         supports = [one.guard.support.holds for one in covariates if one.guard.support]
-        if supports[1:]:
+        if supports[1:] and Rule.OVERLAP in self._rules:
             matrix = stack_columns(supports)
             yield self._is_few((matrix * keep.as_column()).transpose() @ matrix)
 
@@ -242,7 +265,7 @@ class Suppression:
             if guard.support and guard.support.holds == x:
                 by_column.setdefault(self._sources.get(x, x), []).append(x)
         for indicators in by_column.values():
-            if indicators[1:]:
+            if indicators[1:] and Rule.REFERENCE in self._rules:
                 yield self._is_few(math.prod((1 - x for x in indicators), start=keep).sum())
 
     def _is_few(self, count: Fixed) -> Fixed:
@@ -263,11 +286,12 @@ class Suppression:
             time, event, entry = (one.x for one in given[1:4])
             masks = keep_observed(masks, time, entry)
             # With late entries a risk set can grow, and an early event among few rows is a factor of all later values.
-            doubts.append(count_sparse_events(masks, time, event, entry, step.attributes, self._min_rows))
+            if Rule.RISK_SET in self._rules:
+                doubts.append(count_sparse_events(masks, time, event, entry, step.attributes, self._min_rows))
         least = ROWS_PER_COEFFICIENT * coefficients
         message = f"a regression with {coefficients} coefficients needs {least} rows, so it would always be suppressed"
         require(masks.shape[0] >= least, message, "use fewer covariates, or more rows")
-        doubts += self._doubt(masks.sum(), least)
+        doubts += self._doubt(Rule.COEFFICIENTS if coefficients else Rule.ROWS, masks.sum(), least)
         # Strata may be small, as with matched pairs. The events that remain informative are counted instead.
         for one in [*given[1:3], *covariates] if name == "cox" else given[1:]:
             conditions = one.guard.all_conditions if one.x.gate.low < one.x.gate.high else ()
@@ -279,7 +303,7 @@ class Suppression:
         doubts += self._check_overlaps(masks, covariates)
         doubts += self._check_references(masks, covariates)
         if name in ("kaplan_meier", "cox"):
-            doubts += self._doubt(results[-1])
+            doubts += self._doubt(Rule.EVENTS if name == "cox" else Rule.RISK_SET, results[-1])
         if name not in ("quantiles", "kaplan_meier"):
             return [Guard(doubts=(*inherited, *_collapse(doubts)))] * len(results)
         return [Guard(doubts=(*inherited, *(doubt.broadcast(*x.shape) for doubt in doubts))) for x in results]

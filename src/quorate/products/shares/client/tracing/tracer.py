@@ -135,7 +135,7 @@ def trace(
         raise WrongArguments(str(error), field=title, fix=f"call {title}({', '.join(signature.parameters)})") from None
     call.apply_defaults()
     for name, value in call.arguments.items():
-        call.arguments[name] = _read(value, name, options)
+        call.arguments[name] = read_argument(value, name, options)
     try:
         traced = aligned(tables_in(call.arguments), lambda: _trace_until_fit(function, call, options))
     except (BadPlan, NotOnShares, SecretInPython, AttributeError, ValueError, TypeError) as error:
@@ -202,7 +202,7 @@ class _SeriesArgument:
     table: DataTable
 
 
-def _read(argument: Any, name: str, options: TraceOptions) -> Any:
+def read_argument(argument: Any, name: str, options: TraceOptions) -> Any:
     """Validate an argument, and convert its arrays to secret columns or tables, also inside lists and dicts."""
     places = options.places
 
