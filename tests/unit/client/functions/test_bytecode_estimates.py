@@ -2,6 +2,7 @@
 
 import copy
 import dis
+import itertools
 import textwrap
 from types import SimpleNamespace
 
@@ -11,6 +12,7 @@ from quorate.client.functions.caller_state import name_usage
 from quorate.client.functions.caller_state.container_writes import follow_writes
 from quorate.client.functions.caller_state.instructions import UNKNOWN, list_instructions
 from quorate.client.functions.caller_state.name_usage import whole_usage_of
+from quorate.client.functions.caller_state.object_graph import ObjectGraph
 
 FUNCTIONS = """
 def put(table, key, value):
@@ -114,6 +116,21 @@ def test_names_are_found_in_a_returned_text_behind_super_and_in_a_class():
 def test_a_constructor_assigns_nothing_that_existed_before():
     usage = whole_usage_of(compile("def __init__(self, rate):\n    self.rate = rate", "program", "exec"))
     assert usage.stored == set()
+
+
+def test_the_annotations_of_a_class_are_none_of_its_parts():
+    home = {"__name__": "program"}
+    exec(compile("class Login:\n    password: str\n    tries: int = 3", "program", "exec", dont_inherit=True), home)
+    assert ObjectGraph(home).node_of(home["Login"]).parts == {("attribute", "tries"): 3}
+
+
+@pytest.mark.parametrize("make", [itertools.count, lambda: itertools.cycle("ab"), lambda: itertools.chain([1, 2])])
+def test_advancing_an_iterator_changes_its_digest(make):
+    iterator = make()
+    before = ObjectGraph({}).node_of(iterator).digest
+    assert ObjectGraph({}).node_of(iterator).digest == before
+    next(iterator)
+    assert ObjectGraph({}).node_of(iterator).digest != before
 
 
 @pytest.fixture

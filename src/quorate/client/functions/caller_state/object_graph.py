@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import functools
+import gc
 import os
 import sys
 import sysconfig
@@ -15,7 +16,7 @@ from pathlib import Path
 from types import BuiltinMethodType, FunctionType, MemberDescriptorType, MethodType, ModuleType, SimpleNamespace
 from typing import Any, NamedTuple
 
-from quorate.guest.object_digest import digest_of, is_empty
+from quorate.guest.object_digest import NO_STATE, digest_of, is_empty
 
 ATOMS = (type(None), bool, int, float, complex, str, bytes)
 PARTS_MAX = 1_000
@@ -144,13 +145,15 @@ class ObjectGraph:
         if is_own or kind in (SimpleNamespace, argparse.Namespace):
             return Node(value, "instance", _as_parts(_attributes(value).items()))
         filled = tuple(name for name, part in _attributes(value).items() if not is_empty(part))
-        return Node(value, "leaf", {}, filled, digest_of(value))
+        return Node(value, "leaf", {}, filled, _digest_leaf(value))
 
     def _split_namespace(self, value: Any) -> Node:
         if issubclass(type(value), type):
             if value.__module__ not in self._own:
                 return Node(value, "leaf", {})
             pairs = [pair for pair in vars(value).items() if not is_special(pair[0]) or type(pair[1]) is FunctionType]
+            # Python 3.14 keeps annotations in a function, which names each field and which a job's Python may lack.
+            pairs = [pair for pair in pairs if pair[0] not in ("__annotate__", "__annotate_func__")]
             return Node(value, "class", _as_parts(pairs))
         name = _attributes(value).get("__name__", "")
         is_namespace_package = name not in self._own and any(own.startswith(f"{name}.") for own in self.modules)
@@ -179,6 +182,13 @@ class ObjectGraph:
         if name in self._own or name not in sys.modules:
             return False
         return name.startswith("quorate.") or any(value is each for each in _attributes(sys.modules[name]).values())
+
+
+def _digest_leaf(value: object) -> bytes:
+    digest = digest_of(value)
+    if digest == NO_STATE and type(value).__module__ == "itertools":  # Python 3.14 cannot pickle these iterators.
+        return digest_of((repr(value), gc.get_referents(value)))
+    return digest
 
 
 def _is_small(container: Any) -> bool:
