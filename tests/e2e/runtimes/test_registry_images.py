@@ -221,6 +221,12 @@ def test_the_login_is_tried_however_the_registry_refuses(
     assert draft(f"{proxy.host}/tool:1", readers="").request.arguments == ["first"]
 
 
+def test_a_denial_without_a_login_advises_one(proxy: Proxy) -> None:
+    proxy.refuse_anonymous = lambda: (403, "DENIED")
+    with pytest.raises(PolicyRefused, match=r"denies access.*skopeo login"):
+        draft(f"{proxy.host}/tool:1")
+
+
 def test_one_failed_request_does_not_make_an_image_private(proxy: Proxy, tmp_path: Path) -> None:
     write_docker_config(tmp_path, auths={proxy.host: {"auth": LOGIN}})
     refusals = iter([(404, "MANIFEST_UNKNOWN")])

@@ -129,7 +129,8 @@ class _Forwarder(BaseHTTPRequestHandler):
                 refusal = self.server.refuse_anonymous()
             if refusal:
                 status, code = refusal
-                body = json.dumps({"errors": [{"code": code, "message": "not for you"}]}).encode()
+                message = "requested access to the resource is denied" if code == "DENIED" else "not now"
+                body = json.dumps({"errors": [{"code": code, "message": message}]}).encode()
         self.send_response(status)
         self.send_header("WWW-Authenticate", 'Basic realm="proxy"')
         self.send_header("Retry-After", "0")

@@ -140,8 +140,11 @@ class Skopeo:
 def _run(
     name: str, arguments: Sequence[str], measure: Callable[[], int], *, uses_login: bool
 ) -> subprocess.CompletedProcess[bytes]:
-    hiding = contextlib.nullcontext({}) if uses_login else _hide_logins()
-    with hiding as variables, _start(name, arguments, os.environ | variables) as process:
+    environment = dict(os.environ)
+    with contextlib.ExitStack() as stack:
+        if not uses_login:
+            environment |= stack.enter_context(_hide_logins())
+        process = stack.enter_context(_start(name, arguments, environment))
         try:
             output, log = _await_exit(name, process, measure)
         finally:
