@@ -16,6 +16,7 @@ import msgspec
 from quorate.errors import MalformedBytes, UnreadableFile
 from quorate.model.job import JobCore
 from quorate.model.outcome import Receipt
+from quorate.model.runs.trap import RunStatus
 from quorate.model.units import Digest, digest_named
 from quorate.receipt.json_files import HEAD_BYTES
 from quorate.receipt.newer_releases import refuse_newer_file
@@ -246,6 +247,9 @@ class _Chain:
     def _describe_result(self) -> str:
         last = len(self._jobs)
         ending = "asked for another" if self._next_tag else f"ended with {self._status}"
+        if self._status == RunStatus.ABORTED and self._first and self._first.votes_on_files:
+            # The patterns are sealed, so only the requester can tell a deleted restart file from a missing result.
+            ending = "left no file for one of its patterns, as when a program deletes its restart file"
         if self._unchecked_from:
             votes = f"UNCHECKED from segment {self._unchecked_from} on, because no two providers agreed on that one"
         else:

@@ -94,6 +94,8 @@ class RunRequest:
     """For a script: the large files that are not packed into the job's input. `builder_of` sets this field."""
     sources: Mapping[str, Path] = field(default_factory=dict, repr=False)
     """The local path of each file from `files` and `folders`, by path in the job. `builder_of` sets this field."""
+    each_files: Sequence[str] = field(default=(), repr=False)
+    """With --each: the files that take the place of the placeholder, each in its own run."""
     then: Sequence[str] = ()
     """The steps that run after `program` in the same job. Each is a program with its arguments, as in a shell."""
     versions: VersionOptions = field(default_factory=VersionOptions)

@@ -19,6 +19,7 @@ from quorate import errors
 from quorate.api.error_codes import exit_code
 from quorate.client.batches.records import find_batch, list_batches
 from quorate.client.chains import local_chains
+from quorate.client.chains.rules import LOST_STATE
 from quorate.node.deployment.configs import Switches
 from quorate.receipt.chain import verify_chain
 
@@ -147,6 +148,48 @@ def test_the_errors_of_a_voted_chain_name_the_likely_cause(typed):
     assert split.err.count("by wall time cannot be voted on") == 2
 
 
+@pytest.mark.parametrize(
+    ("place", "save", "name"), [("--proof trust", "ln -sf steps newest", "newest"), ("--here", "mkdir tmp", "tmp")]
+)
+def test_a_chain_that_loses_its_state_warns_once_before_it_ends(typed, place, save, name):
+    require_containers()
+    Path("tool.tar").write_bytes(busybox_image())
+    script = f"echo . >> steps; {save}; [ $(wc -l < steps) = 3 ] || exit 85; echo the end >&2"
+    shown = typed(f"run {place} --checkpoint-exit-code 85 --out out --container tool.tar -- sh -c '{script}'").err
+    assert (shown.count("left out"), shown.count(f"namely {name};"), shown.count(LOST_STATE)) == (1, 1, 1)
+    assert shown.index(LOST_STATE) < shown.index("the end")
+    if place != "--here":
+        for command in ("status", "result --out out"):
+            assert typed(command).err.count(LOST_STATE) == 1
+            assert LOST_STATE in json.loads(typed(f"{command} --json").out)["notes"]
+
+
+def test_a_script_is_warned_of_a_checkpoint_in_tmp_but_not_of_one_that_its_last_segment_leaves(typed):
+    write({"first.py": COUNT.replace('"first.txt"', '"/tmp/first.txt"')})
+    write({"last.py": COUNT.replace("sys.exit(", "step == last and open('/tmp/last.txt', 'w').close()\nsys.exit(")})
+    for name, warnings in (("first", 1), ("last", 0)):
+        shown = typed(f"run --here {CHAIN} --out ../{name} --file last.txt {name}.py last.txt").err
+        assert (shown.count(f"left /tmp/{name}.txt"), shown.count(LOST_STATE)) == (1, warnings)
+
+
+@pytest.mark.parametrize("place", ["", "--here"])
+def test_the_last_segment_may_delete_a_voted_restart_file(typed, client, place):
+    require_containers()
+    Path("tool.tar").write_bytes(busybox_image())
+    script = "[ -e restart ] || {{ echo 6 > restart; exit 85; }}; echo $((7 * $(cat restart))) > sum; rm restart; {}"
+    line = f"run {place} --checkpoint-exit-code 85 --out out --container tool.tar --vote-on restart --vote-on"
+    done = typed(f"{line} sum -- sh -c '{script.format('')}'")
+    assert (Path("out/sum").read_text(), Path("out/restart").exists()) == ("42\n", False)
+    assert "the result has no file for --vote-on restart" in done.err
+    if not place:
+        typed("receipt")
+        report = verify_chain("receipt.json", network_id=client.parties.network.hex())
+        assert (report.outcome, report.finished, "deletes its restart file" in report.line) == ("valid", True, True)
+    assert "matches 'total';" in typed(f"{line} total -- sh -c '{script.format('')}'", errors.JobFailed).err
+    linked = typed(f"{line} sum -- sh -c '{script.format('ln -s sum restart')}'", errors.JobFailed)
+    assert "a pattern names a link" in linked.err
+
+
 def test_each_file_has_its_own_chain_and_receipt(typed):
     write({"in/a.txt": "1", "in/b.txt": "2"})
     name = json.loads(typed(f"run --json {CHAIN} --proof trust --away --each 'in/*.txt' count.py").out)["batch"]
@@ -180,7 +223,7 @@ def test_a_local_chain_continues_after_an_interruption_unless_its_program_was_ed
 
 def test_a_quote_says_that_the_odds_add_up(typed):
     line = f"{CHAIN} --colluders 75% --file last.txt count.py last.txt"
-    assert "after 100 segments, the result is always wrong" in " ".join(typed(f"quote {line}").out.split())
+    assert "one wrong segment would make all later ones wrong" in " ".join(typed(f"quote {line}").out.split())
     assert json.loads(typed(f"quote --json {line}").out)["chain"]["segments"] == 100
 
 

@@ -93,6 +93,21 @@ def test_files_outside_the_working_directory_are_named_where_no_log_is_shown(net
     assert note.startswith("for a.in: not returned")
 
 
+def test_a_lost_link_is_named_once_by_each_command(net: Network, tmp_path: Path) -> None:
+    script = "echo 1 > table.csv; ln -s table.csv latest.csv"
+    assert run(net, script=script).stderr.count("latest.csv") == 1
+    assert quorate(net.home, "result").stderr.count("namely latest.csv; write a copy") == 1
+    (note,) = json.loads(quorate(net.home, "result", "--json").stdout)["notes"]
+    assert "namely latest.csv" in note
+    for name in ("a.in", "b.in", "elements/gone"):
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).touch()
+    shown = run(net, "--each", "*.in", script=script).stderr
+    assert (shown.count("left out"), shown.count("for a.in, and similarly for 1 other run: left out")) == (1, 1)
+    (note,) = json.loads(run(net, "--json", "--each", "*.in", script=script).stdout)["notes"]
+    assert note.startswith("not from this run: elements/gone;")
+
+
 def test_large_voted_files_return_and_large_unchecked_ones_are_named(net: Network, tmp_path: Path) -> None:
     script = f"{NOISY}; head -c 68000000 /dev/zero > out/large; cat run.log out/large > large.log"
     done = run(net, "--vote-on", "out", "--output-kib", "140000", script=script)

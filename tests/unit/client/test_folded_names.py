@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import json
 import os
 import shutil
 import subprocess
@@ -11,6 +12,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from tests.support.commands import quorate
+from tests.support.programs.runtimes import runtimes_visible
 
 from quorate.cli.jobs.run_summary import files_parts
 from quorate.client.results.large_files import FolderSource, LargeContent
@@ -152,3 +155,16 @@ def test_large_and_unchecked_files_are_kept_apart(disk: None, tmp_path: Path) ->
     assert read_places(save_files(large)) == {"W.bin": "W.bin", "w.bin": "w.1.bin"}
     (note,) = keep_unchecked(Unchecked(provider="p", files=small), None, "unchecked-", "12345678").list_notes()
     assert "w.bin as unchecked-job-12345678/files/w.1.bin" in note
+
+
+@pytest.mark.slow
+@pytest.mark.processes
+@on_exfat
+def test_a_command_names_the_new_place(disk: None, tmp_path: Path) -> None:
+    Path("two.py").write_text("for name in ('Fit.csv', 'fit.csv'):\n    print(name, file=open(name, 'w'))\n")
+    with runtimes_visible("python-small"):
+        done = quorate(tmp_path / "none", "run", "--here", "two.py")
+        again = quorate(tmp_path / "none", "run", "--here", "--json", "two.py")
+    assert "new file Fit.csv; saved fit.csv as fit.1.csv" in done.stderr
+    assert json.loads(again.stdout)["files"][1] == {"path": "fit.csv", "place": "fit.1.csv", "how": "beside"}
+    assert [Path(name).read_text() for name in ("Fit.csv", "fit.1.csv")] == ["Fit.csv\n", "fit.csv\n"]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import json
 import os
+import re
 from pathlib import Path
 from typing import Any
 
@@ -316,6 +317,40 @@ def test_a_note_names_the_unsent_files_of_a_shell_command(
     sent = decode(drafted(*words, **options).input, RunInput).workspace.files
     assert capfd.readouterr().err.partition("to send that, pass ")[2].partition("\n")[0] == advice
     assert options or {file.path for file in sent} <= {"run.sh"}
+
+
+@pytest.mark.parametrize(
+    ("count", "folder", "script", "index", "advice"),
+    [
+        (2, "reads/", "tool $1", "bam.bai", "--file reads/0.bam.bai --file reads/1.bam.bai --file run.sh"),
+        (9, "reads/", "tool $1", "bam.bai", "--dir reads --file run.sh"),
+        (9, "", "tool $1", "bam.bai", "--dir ., and --out with a directory outside this one"),
+        (1, "reads/", "tool ${1%.bam}.bai", "bai", "--file reads/0.bai --file run.sh"),
+        (1, "reads/", "tool $1", "txt", ""),
+        (1, "reads/", "tool $1 > $1.bai", "bam.bai", ""),
+    ],
+)
+def test_a_note_names_the_index_beside_each_input_with_options_that_send_it(
+    count: int, folder: str, script: str, index: str, advice: str, capfd: pytest.CaptureFixture[str]
+) -> None:
+    def list_sent(**options: Any) -> set[str]:
+        typed = JobOptions(container="tool.tar", input=Path("/dev/null"), **options)
+        drafts = draft_each(files, ["sh", "run.sh"], typed, Path("../out"), here=False)
+        return {file.path for file in decode(drafts.draft([0]).input, RunInput).workspace.files}
+
+    Path("tool.tar").write_bytes(oci_archive([layer(entry("opt/sh"))], {"config": {"Env": ["PATH=/opt"]}}))
+    Path("run.sh").write_text(script)
+    Path("reads").mkdir()
+    for number in range(count):
+        Path(f"{folder}{number}.bam").touch()
+        Path(f"{folder}{number}.{index}").touch()
+    files = describe_files([f"{folder}{number}.bam" for number in range(count)])
+    assert f"{folder}0.{index}" not in list_sent()
+    assert capfd.readouterr().err.partition("to send that, pass ")[2].partition("\n")[0] == advice
+    if advice:
+        options = {name: tuple(re.findall(rf"--{name} ([^ ,]+)", advice)) for name in ("file", "dir")}
+        assert {"run.sh", f"{folder}0.bam", f"{folder}0.{index}"} <= list_sent(**options)
+        assert "to send that" not in capfd.readouterr().err
 
 
 def test_a_file_that_the_image_has_needs_no_note(capfd: pytest.CaptureFixture[str]) -> None:

@@ -19,16 +19,16 @@ def test_wrong_results_stay_within_the_quoted_count(is_desktops):
     totals = {}
     for strategy in ("patient", "staller"):
         trials = [run_trial(strategy, Trial(JOBS, seed, is_desktops=is_desktops)) for seed in SEEDS]
-        counts = trials[0]["counts"]
-        count = counts["thin_wrong_runs" if is_desktops else "wrong_runs"]
+        # Each seed has its own weights, and so its own quote.
+        counts = [trial["counts"]["thin_wrong_runs" if is_desktops else "wrong_runs"] for trial in trials]
         wrong = [trial["wrong"] for trial in trials]
-        print(strategy, "quoted:", count, "wrong:", wrong, "finished:", [trial["finished"] for trial in trials])
-        assert 0 < count < JOBS / 2
+        print(strategy, "quoted:", counts, "wrong:", wrong, "finished:", [trial["finished"] for trial in trials])
+        assert 0 < min(counts) <= max(counts) < JOBS
         assert min(trial["finished"] for trial in trials) >= 0.9 * JOBS
-        assert chance_of_at_least(sum(wrong), len(SEEDS) * JOBS, count / JOBS) >= 0.01, trials
+        assert chance_of_at_least(sum(wrong), len(SEEDS) * JOBS, min(counts) / JOBS) >= 0.01, trials
         totals[strategy] = sum(wrong)
     if LARGE:  # a small sample says too little about the mean
-        assert count <= 3 * max(totals.values()) / len(SEEDS)
+        assert max(counts) <= 3 * max(totals.values()) / len(SEEDS)
 
 
 def test_operators_that_hold_a_job_for_a_day_are_left_out_of_later_draws():

@@ -5,8 +5,9 @@ from __future__ import annotations
 import re
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from datetime import datetime
+from pathlib import Path
 from typing import Any, get_args
 
 import msgspec
@@ -105,10 +106,10 @@ def show_status(batch: Batch, *, watch: bool, is_json: bool) -> int:
     if watch:
         progress = watch_batch(batch, is_json=is_json)
         if not is_json:
-            print_chain_notes(batch)
+            print_notes(batch, progress.notes)
         warn_of_refuted_segment(batch)
         return _finish(batch, progress, is_json=is_json)
-    progress = read_progress(batch)
+    progress = add_other_results(batch, read_progress(batch))
     refutation = warn_of_refuted_segment(batch)
     if is_json:
         render.say_json(msgspec.structs.asdict(progress) | refutation)
@@ -126,7 +127,7 @@ def show_status(batch: Batch, *, watch: bool, is_json: bool) -> int:
         render.say(f"results: {render.printable(progress.directory)}")
     if progress.function:
         render.say(f"values: {_describe_reading(progress)}")
-    print_chain_notes(batch)
+    print_notes(batch, progress.notes)
     return 0
 
 
@@ -144,9 +145,44 @@ def warn_of_refuted_segment(batch: Batch) -> dict[str, str]:
     return refutation
 
 
-def print_chain_notes(batch: Batch) -> None:
-    for line in batch.list_chain_notes() if batch.read_order().checkpoint_exit_code else ():
-        render.note_field("note", line)
+def print_notes(batch: Batch, lines: Iterable[str]) -> None:
+    """Print those notes that this command has not printed yet."""
+    for line in lines:
+        if line not in batch.printed_notes:
+            batch.printed_notes.add(line)
+            render.note_field("note", render.printable(line))
+
+
+def print_segment_notes(batch: Batch) -> None:
+    """Print the new notes of a chain at once. One that has lost its state may never end, so they cannot wait."""
+    print_notes(batch, batch.read_segment_notes().values())
+
+
+def add_other_results(batch: Batch, progress: BatchProgress) -> BatchProgress:
+    """Return the progress with a note on what the directory of the results holds from earlier commands."""
+    order = batch.read_order()
+    if not order.pattern:
+        return progress
+    from quorate.client.each.file_drafts import name_result_folders  # slow imports, which `list` does not need
+    from quorate.client.each.file_results import list_other_results
+
+    runs = batch.list_runs()
+    folders = name_result_folders([run.file for run in runs], order.directory)
+    own = (folder for run, folder in zip(runs, folders, strict=True) if _has_result(run) or not progress.is_over)
+    return msgspec.structs.replace(progress, notes=(*progress.notes, *list_other_results(Path(order.results), own)))
+
+
+def _has_result(run: BatchRun) -> bool:
+    """Return whether the run has replaced its file's earlier results, which a program that fails does too."""
+    return run.state == "done" or isinstance(run.read_error(), errors.JobFailed)
+
+
+def _describe_unsettled(progress: BatchProgress) -> str:
+    """Return what to add to the price of a batch that has stopped while some of its jobs went on."""
+    if not progress.unsettled_jobs:
+        return ""
+    jobs = render.plural(progress.unsettled_jobs, "job")
+    return f"; this omits {jobs} that may still be running, and that quorate cancel {progress.batch} ends"
 
 
 def _describe_payments(progress: BatchProgress) -> str:
@@ -155,7 +191,7 @@ def _describe_payments(progress: BatchProgress) -> str:
     ended = progress.done + progress.failed
     if progress.paid_micro and ESTIMATE_RUNS_MIN <= ended < progress.runs:
         line += f"; all runs would cost about {in_credits(progress.paid_micro * progress.runs // ended, rough=True)}"
-    return line
+    return line + _describe_unsettled(progress)
 
 
 def _describe_reading(progress: BatchProgress) -> str:
@@ -173,6 +209,12 @@ def watch_batch(batch: Batch, *, is_json: bool = False, as_notes: bool = False) 
     shown_s = -float("inf")
     while True:
         progress = read_progress(batch)
+        if progress.is_over:
+            progress = add_other_results(batch, progress)
+        if progress.chain and not is_json:
+            if is_moving:
+                print("\r\x1b[K", end="", file=stream, flush=True)
+            print_segment_notes(batch)
         line = describe_progress(progress)
         if is_moving:
             print(f"\r\x1b[?7l{line}\x1b[K\x1b[?7h", end="\n" if progress.is_over else "", file=stream, flush=True)
@@ -196,16 +238,21 @@ def show_result(batch: Batch, *, is_json: bool) -> int:
         fix = f"wait for it with quorate status {batch.id} --watch; finished runs are already in {progress.directory}"
         if progress.function:
             fix = f"wait for it with quorate status {batch.id} --watch, or in Python: {_describe_reading(progress)}"
+        print_notes(batch, progress.notes)
         raise errors.NotFinished(message, field="job", fix=fix)
+    progress = add_other_results(batch, progress)
     if is_json:
         payments = batch.read_payments()
         runs = [_describe_run(run, payments.get(run.job)) for run in batch.list_runs()]
+        for place, line in batch.read_remarks():
+            runs[place].setdefault("remarks", []).append(line)
         render.say_json(msgspec.structs.asdict(progress) | {"elements": runs})
     else:
-        for note in progress.notes:
-            render.note(render.printable(note))
+        print_notes(batch, progress.notes)
         files = f"{progress.done:,} of {render.plural(progress.runs, 'call' if progress.function else 'file')}"
-        render.note_field("done", f"{files}; {in_credits(progress.paid_micro, rough=True)}")
+        render.note_field(
+            "done", f"{files}; {in_credits(progress.paid_micro, rough=True)}{_describe_unsettled(progress)}"
+        )
         render.say(_describe_reading(progress) if progress.function else render.printable(progress.directory))
     return _finish(batch, progress, is_json=is_json)
 
@@ -276,7 +323,7 @@ def print_batches(batches: Sequence[BatchProgress]) -> None:
             render.printable(progress.name),
             render.age(now_ms() - progress.submitted_ms),
             describe_progress(progress),
-            in_credits(progress.paid_micro, unit=False),
+            in_credits(progress.paid_micro, unit=False) + (" so far" if progress.unsettled_jobs else ""),
         )
         for progress in batches
     ]

@@ -21,7 +21,7 @@ import msgspec
 
 from quorate import errors
 from quorate.client.batches import batch_process
-from quorate.client.batches.records import Batch, BatchOrder, StoredError
+from quorate.client.batches.records import Batch, BatchOrder
 
 if TYPE_CHECKING:
     from quorate.client.each.file_drafts import FileDrafts
@@ -117,12 +117,12 @@ def _work(batch: Batch) -> None:
     try:
         _feed(batch)
     except errors.QuorateError as error:
-        batch.update_activity(state="stopped", waits_for="", error=StoredError.of(error))
+        batch_process.record_stop(batch, error)
     except Exception:  # otherwise every `quorate status` would start a feeder that fails in the same way
         traceback.print_exc()
         fix = f"submit the batch again, and report the end of {batch.folder / batch_process.LOG_FILE}"
         internal = errors.QuorateError("the background process had an internal error", fix=fix)
-        batch.update_activity(state="stopped", waits_for="", error=StoredError.of(internal))
+        batch_process.record_stop(batch, internal)
 
 
 def main(folder: Path, lock: int) -> None:

@@ -285,7 +285,8 @@ def quote_batch(words: Sequence[str], options: JobOptions, pattern: str, share: 
     are_chains = options.checkpoint_exit_code is not None
     most_micro = options.budget or compute_batch_most_micro(count, compute_most_micro(quote), are_chains=are_chains)
     if output.json:
-        totals = {"runs": count, "most_micro": most_micro} | BatchOdds.of(quote.risk, count)._asdict()
+        totals: dict[str, object] = {"runs": count, "most_micro": most_micro}
+        totals |= BatchOdds.of(quote.risk, count)._asdict()
         chain = {}
         if are_chains:  # the length of a chain is not known, so no count of wrong runs holds
             totals |= {"wrong_runs": None, "thin_wrong_runs": None}

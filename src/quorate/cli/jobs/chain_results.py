@@ -3,6 +3,7 @@ that are large or unchecked."""
 
 from __future__ import annotations
 
+import dataclasses
 import shlex
 from functools import partial
 from pathlib import Path
@@ -24,6 +25,7 @@ from quorate.client.each.file_drafts import describe_files
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import elements_of
 from quorate.client.results.large_files import list_contents
+from quorate.client.results.remarks import split_off_remarks
 from quorate.client.results.result_files import SavedFile, save_files
 from quorate.client.results.unchecked import Unchecked
 from quorate.client.results.unchecked_saving import keep_unchecked
@@ -31,6 +33,7 @@ from quorate.files.private import world_error
 from quorate.market.amount_formatting import in_credits
 from quorate.model.runs.large_files import read_large_files
 from quorate.model.runs.step_array import ELEMENTS_FOLDER
+from quorate.model.runs.trap import RunStatus
 from quorate.receipt.chain import encode_chain
 
 RECEIPTS = Path("receipts")
@@ -66,13 +69,12 @@ class Delivery(NamedTuple):
             write_whole(where.stdout, element.written, secret=True)
         if output.json:
             state = {"state": "failed" if self.error else "completed", **ends_as_data((element,), None)}
-            files = {"files": saved_as_data(saved), "removed": self.run.removed, "notes": notes}
+            files = {"files": saved_as_data(saved), "removed": self.run.removed, "notes": list(dict.fromkeys(notes))}
             render.say_json(state | self.facts | files | ({"unchecked": rest.as_data()} if rest else {}))
             return
         if not (where.stdout or self.is_printed):
             render.say_bytes(element.written, before_notes=True)
-        for line in notes:
-            render.note_field("note", line)
+        batch_commands.print_notes(self.chain.batch, notes)
         parts = ("" if self.error else self.summary, rest.describe() if rest else "", *run_summary.files_parts(saved))
         if any(parts):
             render.note_field("saved" if self.error else "done", "; ".join(filter(None, parts)))
@@ -93,6 +95,8 @@ def load_state(chain: Chain) -> tuple[JoinedRun, str]:
         except (errors.UnknownJob, errors.ResultGone):
             if has_large:
                 raise _explain_expiry(chain, latest) from None
+    if latest.is_last:  # the vote may be `no_match`, which `accept_removed_state` has accepted
+        element = dataclasses.replace(element, status=RunStatus.SUCCESS)
     return join_segments(element, chain.list_outputs()), latest.job
 
 
@@ -110,8 +114,9 @@ def deliver_result(batch: Batch, where: Destination, output: OutputOptions, *, h
     joined, job = load_state(chain)
     progress = batch.read_progress()
     assert progress.chain is not None
-    if has_run and joined.log and not output.json:
-        render.note(joined.log.decode(errors="replace").removesuffix("\n"))
+    log, _ = split_off_remarks(joined.log)  # the notes of the chain have them
+    if has_run and log and not output.json:
+        render.note(log.decode(errors="replace").removesuffix("\n"))
     facts = {"job": job, "batch": batch.id, "chain": progress.chain, "paid_micro": progress.paid_micro}
     facts |= {"elapsed_ms": progress.chain.elapsed_ms, **batch_commands.warn_of_refuted_segment(batch)}
     summary = f"{progress.chain.describe()}; {in_credits(progress.paid_micro, rough=True)}"
@@ -123,7 +128,7 @@ def describe_failure(progress: BatchProgress, error: errors.QuorateError) -> dic
     """Return the fields for --json of a chain that has ended without its final result."""
     state = "failed" if progress.state == "ended" else progress.state
     facts = {"state": state, "batch": progress.batch, "chain": progress.chain, "paid_micro": progress.paid_micro}
-    return facts | {"error": str(error), "notes": progress.notes}
+    return facts | {"error": str(error), "notes": progress.notes, "unsettled_jobs": progress.unsettled_jobs}
 
 
 def show_result(batch: Batch, where: Destination, output: OutputOptions) -> int:
@@ -137,12 +142,14 @@ def show_result(batch: Batch, where: Destination, output: OutputOptions) -> int:
     if error is None and not is_single:
         return batch_commands.show_result(batch, is_json=output.json)
     if not progress.is_over:
+        batch_commands.print_notes(batch, progress.notes)
         message = f"the chain has not ended: {batch_commands.describe_progress(progress)}"
         raise errors.NotFinished(message, field="job", fix=f"wait for it with quorate status {batch.id} --watch")
     if error is None:
         return deliver_result(batch, where, output)
+    progress = batch_commands.add_other_results(batch, progress)
     if not output.json:
-        batch_commands.print_chain_notes(batch)
+        batch_commands.print_notes(batch, progress.notes)
     refutation = batch_commands.warn_of_refuted_segment(batch)
     saved = _save_states(batch, where.folder, output)
     if output.json:

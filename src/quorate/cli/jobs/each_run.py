@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -26,9 +27,10 @@ from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, Fitted
 from quorate.client.drafting.input_sources import is_contract
 from quorate.client.drafting.request_to_job import builder_of, is_function, is_model
 from quorate.client.each.file_drafts import EachFile, FileDrafts, find_files
-from quorate.client.each.file_results import UNCHECKED_FOLDER, Ending, FileResults, open_results
+from quorate.client.each.file_results import UNCHECKED_FOLDER, Ending, FileResults, list_other_results, open_results
 from quorate.client.each.file_runs import FileRuns
 from quorate.client.records.draft_origin import image_as_data
+from quorate.client.results.remarks import summarize_remarks
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
 from quorate.market.amount_formatting import in_credits
@@ -56,14 +58,30 @@ def run_each(
         make_runs = partial(LocalChainRuns, exit_code=exit_code) if exit_code else FileRuns
         runs = make_runs(drafts, results, missing, show, is_forced=result_options.force)
         again = "the same command" + (" without --force" if result_options.force else "")
-        if here:
-            foreground.on_interruption(f"interrupted; {again} continues")
-            runs.run_here()
-        elif not runs.is_over:
-            foreground.on_interruption(f"interrupted; started jobs keep running, and {again} continues with them")
-            with connect() as compute:
-                runs.run_away(compute, options.budget, partial(_announce, drafts, runs.count, output))
+        with _printing_remarks(drafts, runs, output):
+            if here:
+                foreground.on_interruption(f"interrupted; {again} continues")
+                runs.run_here()
+            elif not runs.is_over:
+                foreground.on_interruption(f"interrupted; started jobs keep running, and {again} continues with them")
+                with connect() as compute:
+                    runs.run_away(compute, options.budget, partial(_announce, drafts, runs.count, output))
     return _report(drafts, results, runs, int(1000 * (time.monotonic() - began)), where, output)
+
+
+@contextlib.contextmanager
+def _printing_remarks(drafts: FileDrafts, runs: FileRuns, output: OutputOptions) -> Iterator[None]:
+    """Print the remarks even after an interruption, because the next command does not look at finished runs again."""
+    try:
+        yield
+    finally:
+        if not output.json:
+            for line in _summarize_remarks(drafts, runs):
+                render.note_field("note", line)
+
+
+def _summarize_remarks(drafts: FileDrafts, runs: FileRuns) -> list[str]:
+    return summarize_remarks({drafts.files[place].name: runs.remarks[place] for place in sorted(runs.remarks)})
 
 
 def draft_each(
@@ -75,7 +93,7 @@ def draft_each(
     has_consent: bool = False,
 ) -> FileDrafts:
     """Draft the runs whose results go to `folder`. With `has_consent`, send the files that a script needs unasked."""
-    request = request_of(options, words)
+    request = dataclasses.replace(request_of(options, words), each_files=[file.name for file in files])
     program = request.program
     is_script = not request.container and is_step(program, request.arguments)
     is_other = not is_script and (is_function(program) or is_model(program))
@@ -139,17 +157,22 @@ def _report(
     failed = {drafts.files[place].name: ending for place, ending in endings.items() if ending.error}
     error = next((ending.error for ending in failed.values()), None)
     unchecked = str((where.folder or Path()) / UNCHECKED_FOLDER)
+    other_results = _list_other_results(drafts, endings, where)
     if output.json:
         elements = [_describe(file, endings.get(place), where) for place, file in enumerate(drafts.files)]
+        for place, remarks in runs.remarks.items():
+            elements[place]["remarks"] = list(map(str, remarks))
         spent = {"elapsed_ms": elapsed_ms, "paid_micro": runs.paid_micro, "paid_before_micro": results.earlier_micro}
-        rest: dict[str, object] = {"notes": results.notes} if results.notes else {}
+        notes = [*_summarize_remarks(drafts, runs), *results.notes, *runs.list_shown_notes(), *other_results]
+        rest: dict[str, object] = {"notes": notes} if notes else {}
         if drafts.template.votes_on_files:
             rest["unchecked"] = {"directory": unchecked}
         state = "failed" if failed else "completed"
         facts = {"state": state, "elements": elements, "files": saved_as_data(results.saved), **spent}
         render.say_json(facts | rest | image_as_data(drafts.image))
     else:
-        _note_other_results(drafts, (where.folder or Path()) / ELEMENTS_FOLDER)
+        for line in other_results:
+            render.note_field("note", line)
         parts = [f"{len(drafts.files) - len(failed):,} of {render.plural(len(drafts.files), 'file')}"]
         if unchanged := len(drafts.files) - len(endings):
             parts.append(f"{unchanged:,} unchanged")
@@ -180,11 +203,11 @@ def _describe_cost(drafts: FileDrafts, results: FileResults, runs: FileRuns, ela
     return [*parts, in_credits(runs.paid_micro, rough=True) + before]
 
 
-def _note_other_results(drafts: FileDrafts, folder: Path) -> None:
-    """Warn of results for files that no longer match, because a later `cat elements/*/...` would include them."""
-    own = {file.folder.split("/")[1] for file in drafts.files}
-    if others := sorted(str(path) for path in folder.glob("*") if path.name not in own):
-        render.note_field("note", f"not from this run: {some(others)}")
+def _list_other_results(drafts: FileDrafts, endings: dict[int, Ending], where: Destination) -> list[str]:
+    """Return a note on the results of files that no longer match, or whose new runs have replaced nothing."""
+    lost = {place for place, ending in endings.items() if ending.element is None}
+    own = (file.folder.partition("/")[2] for place, file in enumerate(drafts.files) if place not in lost)
+    return list_other_results((where.folder or Path()) / ELEMENTS_FOLDER, own)
 
 
 def _describe(file: EachFile, ending: Ending | None, where: Destination) -> dict[str, Any]:

@@ -25,7 +25,6 @@ from quorate.cli.terminal.output_files import require_place, write_whole
 from quorate.client.formatting.run_endings import (
     describe_price,
     find_run_error,
-    find_stray_remark,
     out_of_stack,
     stopped,
     with_price,
@@ -34,12 +33,12 @@ from quorate.client.models.results import ModelResult
 from quorate.client.models.split_results import SplitResult
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.large_files import FileContent, LargeContent, NodeSource, list_contents
+from quorate.client.results.remarks import describe_job_remarks
 from quorate.client.results.result_files import SavedFile, save_files
 from quorate.client.results.unchecked_saving import SavedUnchecked, keep_unchecked
 from quorate.client.user_text.user_warnings import build_refutation_field
 from quorate.model.contracts.contract_call import CALL_OUTCOME
 from quorate.model.job_parts.media_types import NPY, WAV
-from quorate.model.program import CONTAINER_KINDS
 from quorate.model.runs.trap import RunStatus
 from quorate.privacy.tiers import tier_called
 from quorate.verify.methods import method_named
@@ -116,29 +115,23 @@ def _refuse_out_for_shares(where: Destination) -> None:
         raise errors.ContradictoryOptions(message, field="out", fix="omit --out, and add > FILE to save the result")
 
 
-async def _fetch_log(client: Client, view: JobView, found: Result) -> bytes:
-    """Return the job's log if it may explain a failure or name files that were not returned, or else empty bytes."""
+async def _fetch_logs(client: Client, view: JobView, found: Result) -> Sequence[bytes]:
+    """Return the logs of the job's runs if they may explain a failure or have remarks, or else none."""
     if found.unchecked:
-        return found.unchecked.log
+        return [found.unchecked.log]
     if view.program_failed:
-        return await client.logs(view.job)
-    if view.kind in CONTAINER_KINDS:
+        return await client.element_logs(view.job)
+    if not isinstance(found, ModelResult | SplitResult):
         with contextlib.suppress(errors.PeerError, errors.UnknownBlob):  # the result is usable without its log
-            return await client.logs(view.job)
-    return b""
+            return await client.element_logs(view.job)
+    return []
 
 
-def _describe_other_files(
-    rest: SavedUnchecked | None, log: bytes, *, has_printed_log: bool
-) -> tuple[dict[str, Any], list[str]]:
-    """Return the JSON fields and the notes about files that are unchecked, or were not returned."""
-    facts: dict[str, Any] = {"unchecked": rest.as_data()} if rest else {}
-    notes = rest.list_notes() if rest else []
-    if stray := find_stray_remark(log):
-        facts["not_returned"] = stray
-        if not has_printed_log:
-            notes.append(stray)
-    return facts, notes
+def remarks_as_data(notes: Sequence[str], logs: Sequence[bytes]) -> dict[str, Any]:
+    """Return the JSON fields for a job's `notes` and for the remarks in its logs."""
+    remarks, stray = describe_job_remarks(logs)
+    facts = {"notes": [*notes, *(line for line in remarks if line != stray)], "not_returned": stray}
+    return {name: value for name, value in facts.items() if value}
 
 
 async def write_result(
@@ -167,9 +160,9 @@ async def write_result(
     parts = found.elements()
     record = RunRecord(origin := client.origin_of(view.job), parts)
     where.review(record, parts)
-    log = await _fetch_log(client, view, found)
-    error = find_run_error(view, client.genesis.caps.limits, parts, log, origin)
-    facts = _trust_as_data(found, view) | record.as_data()
+    logs = await _fetch_logs(client, view, found)
+    error = find_run_error(view, client.genesis.caps.limits, parts, b"".join(logs), origin)
+    facts = _trust_as_data(found, view) | remarks_as_data(record.notes(), logs)
     facts |= origin.runtime_as_data() if origin else {}
     if found.simulated and not (ran or output.json):
         render.note(tier_called(view.privacy).words.warning)
@@ -187,9 +180,11 @@ async def write_result(
     notes = record.notes()  # take them before saving, or saved files would look like missing inputs
     saved = await save_with_progress(files_of(parts), partial(where.save_files, record, parts), json=output.json)
     rest = keep_unchecked(found.unchecked, where.folder, "unchecked-", found.job) if found.unchecked else None
-    more_facts, more_notes = _describe_other_files(rest, log, has_printed_log=ran)
-    facts |= more_facts
-    notes += more_notes
+    if rest:
+        facts["unchecked"] = rest.as_data()
+        notes += rest.list_notes()
+    if not ran:  # otherwise this command has printed the log
+        notes += describe_job_remarks(logs)[0]
     if where.stdout is not None:
         write_whole(where.stdout, plaintext, secret=True)
     if output.json:

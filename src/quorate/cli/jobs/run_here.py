@@ -21,6 +21,7 @@ from quorate.cli.jobs.result_output import (
     Destination,
     ended,
     ends_as_data,
+    remarks_as_data,
     saved_as_data,
     shown_model,
     stdout_of,
@@ -202,7 +203,7 @@ def deliver_local_run(
         if error is None:
             raise UnsentFiles(message, fix="run the same command again, which remembers them" if where.save else fix)
         render.note_field("note", message)  # only a note, because the run's own error matters more
-    facts: dict[str, Any] = {**record.as_data(), **(draft.origin.runtime_as_data() if draft.origin else {})}
+    facts = remarks_as_data(record.notes(), logs) | (draft.origin.runtime_as_data() if draft.origin else {})
     if draft.model is not None:
         parts, facts = shown_model(parts[0], draft.model.labels, where)
     if draft.output_media == CALL_OUTCOME:

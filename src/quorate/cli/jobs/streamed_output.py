@@ -14,6 +14,7 @@ from collections.abc import Callable
 from hashlib import blake2b
 
 from quorate.cli.terminal import render
+from quorate.client.results.remarks import split_off_remarks
 from quorate.errors import QuorateError
 from quorate.execute.engine import Glimpse, Tail
 from quorate.model.units import KIB
@@ -138,9 +139,10 @@ class OutputStreamer:
         """Return whether `output` begins with what an earlier run has printed."""
         return not self._earlier or blake2b(output[: self._output.position]).digest() == self._output.digest.digest()
 
-    def finish(self, output: bytes = b"", log: bytes = b"") -> None:
+    def finish(self, output: bytes = b"", log: bytes = b"", *, with_remarks: bool = True) -> None:
         """Print the rest of the log and the output, and end their last lines so that a note can follow."""
-        self._log.add(self._log.rest(log))
+        rest = self._log.rest(log)
+        self._log.add(rest if with_remarks else split_off_remarks(rest)[0])
         if self._log.last and not self._log.last.endswith(b"\n"):
             render.note("")
         self._output.add(output[self._output.position :])

@@ -13,13 +13,14 @@ import os
 import subprocess
 import sys
 import time
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from typing import IO
 
 from quorate.client.batches.records import ENVIRONMENT_FILE, UNDER_WAY, Batch, BatchProgress, BatchRun, StoredError
 from quorate.client.blocking import connect
 from quorate.client.keys.keyring import keyring_of
-from quorate.errors import UnknownJob, WorldError
+from quorate.errors import QuorateError, UnknownJob, UserError, WorldError
 from quorate.files.private import replace_file
 
 CANCEL_FILE = "cancel"
@@ -102,8 +103,14 @@ def await_start(batch: Batch, feeder: subprocess.Popen[bytes]) -> None:
 
 
 def resume(batch: Batch) -> bool:
-    """Start the feeder again if a kill or a reboot has ended it, and return whether that was so."""
-    if batch.read_activity().state not in UNDER_WAY:
+    """Start the feeder again if a kill or a reboot has ended it, and return whether that was so. For a batch that has
+    stopped, record what its last jobs have cost instead."""
+    state = batch.read_activity().state
+    if state == "stopped":
+        with try_lock(batch) as lock:
+            if lock and batch.read_activity().state == "stopped":
+                record_last_jobs(batch)
+    if state not in UNDER_WAY:
         return False
     with try_lock(batch) as lock:
         if lock is None or batch.read_activity().state not in UNDER_WAY:
@@ -111,10 +118,41 @@ def resume(batch: Batch) -> bool:
         if not is_wanted(batch):  # `cancel` has ended the feeder, and was then interrupted or could not reach the node
             fix = f"run quorate cancel {batch.id} again"
             error = WorldError("the batch was stopped, but its jobs were not cancelled", field="job", fix=fix)
-            batch.update_activity(state="stopped", waits_for="", error=StoredError.of(error))
+            record_stop(batch, error)
             return False
         start_feeder(batch, lock)
         return True
+
+
+def record_stop(batch: Batch, error: QuorateError) -> None:
+    """Record that the batch has stopped without collecting its jobs. The caller holds the batch's lock."""
+    record_last_jobs(batch)
+    batch.update_activity(state="stopped", waits_for="", error=StoredError.of(error))
+
+
+def record_last_jobs(batch: Batch) -> None:
+    """Record the prices of the jobs that no feeder collects, as far as they have ended. The caller holds the lock.
+
+    Their runs keep their keys, so that the next `submit` fetches the results for free.
+    """
+    runs: dict[str, list[BatchRun]] = defaultdict(list)
+    for run in batch.list_unsettled_runs():
+        runs[run.key].append(run)
+    if not runs:
+        return
+    keyring = keyring_of(batch.home)
+    # While the node cannot be asked, the batch's progress counts these jobs as unsettled.
+    with contextlib.suppress(WorldError, UserError), connect(batch.home) as compute:
+        for key, shared in runs.items():
+            view = None
+            if job := keyring.job_under(key):
+                with contextlib.suppress(UnknownJob):  # the feeder ended before the node had the job
+                    view = compute.status(job.hex())
+            if view is None:
+                batch.record_key([run.place for run in shared], "", shared[0].redraws)
+            elif view.settled:
+                batch.record_payment(view.job, view.paid_micro)
+                batch.record_states((run.place, "waiting", view.job, None) for run in shared)
 
 
 @contextlib.contextmanager
@@ -157,5 +195,7 @@ def cancel_jobs(batch: Batch, runs: Sequence[BatchRun]) -> None:
         views = compute.wait_all(jobs)
     for view in views:
         batch.record_payment(view.job, view.paid_micro)
-        if not view.has_result:  # a job with a result is kept, so that a later command fetches it for free
+        if view.has_result:  # the job is kept, so that a later command fetches its result for free
+            batch.record_states((place, "waiting", view.job, None) for place in places[view.job])
+        else:
             batch.record_key(places[view.job], "", 0)

@@ -67,7 +67,7 @@ def _count_wrong(wrong_ppb: int | None, runs: int) -> float | None:
     if wrong_ppb is None:
         return None
     parts = runs * wrong_ppb
-    unit = min(PARTS, 10 ** max(0, len(str(parts)) - 2))
+    unit: int = min(PARTS, 10 ** max(0, len(str(parts)) - 2))
     return ceil(parts / unit) * unit / PARTS
 
 

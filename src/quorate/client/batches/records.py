@@ -368,7 +368,7 @@ class Batch:
         if activity.state in UNDER_WAY and lack_of_room(self.folder, MIB):  # the feeder cannot record this itself
             waits_for = f"free space on the disk of {self.folder}"
         notes = self.list_chain_notes() if order.checkpoint_exit_code else self._summarize_remarks()
-        unsettled = [] if activity.state in UNDER_WAY else self.list_unsettled_runs()
+        unsettled = self.list_unsettled_runs() if activity.state == "stopped" else []
         return BatchProgress(
             batch=self.id,
             name=order.name,

@@ -28,6 +28,7 @@ from quorate.client.local.machine_limits import with_machine_limits
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import LargeContent, list_contents
+from quorate.client.results.remarks import Remark
 from quorate.client.results.result_files import save_files
 from quorate.client.wall_clock import now_ms
 from quorate.crypto.digests import digest
@@ -91,9 +92,10 @@ def run_segments(
         try:
             ran = run(draft)
             assert ran.output is not None
-            (element,) = ran.elements
+            element = rules.accept_removed_state(chain, ran.elements[0], ran.logs[0])
             record, seen = rules.read_record(chain, draft.origin, element, exit_code)
             review(record, [seen])
+            chain.add_notes(rules.list_loss_notes(seen, record, ran.logs[0], is_last=element.ok))
             if element.ok or not seen.ok:
                 printed = rules.build_segment_output(element, ran.logs[0], ran.output)
                 return LocalEnd(draft, ran, rules.join_segments(element, [*chain.list_outputs(), printed]))
@@ -150,6 +152,10 @@ def _store_large_files(element: Element, folder: Path) -> list[LocalFile]:
     return files
 
 
+def _require_complete(record: RunRecord, parts: Sequence[Element]) -> None:
+    record.require_complete(None)
+
+
 class LocalChainRuns(FileRuns):
     """Runs the files of `--each` on this machine, each as a chain."""
 
@@ -167,20 +173,39 @@ class LocalChainRuns(FileRuns):
         self._exit_code = exit_code
         self._packages = drafts.packages
         self._allows_arrays = False
+        self._shown_causes: set[str] = set()
+
+    def _keep_remarks(self, place: int, remarks: list[Remark]) -> None:
+        """Keep none, because `_show_new_notes` has shown those of each segment."""
+
+    def _show_new_notes(self, chain: Chain) -> None:
+        for cause, line in chain.batch.read_segment_notes().items():
+            if cause not in self._shown_causes:
+                self._shown_causes.add(cause)
+                self._noted.add(line)
+                self._progress.clear()
+                self._show(line)
 
     def _run_part_here(self, started: StartedFiles, run: Callable[[Draft], RanHere]) -> list[Part]:
         (place,) = started.part.places
+
+        def run_segment(draft: Draft) -> RanHere:
+            self._show_new_notes(chain)
+            return run(draft)
 
         def run_chain(draft: Draft) -> RanHere:
             packages = self._packages[place]
             if chain.count_segments() and chain.read_packages() != packages:
                 self._packages[place] = chain.read_packages()
                 self._results.add_note(place, rules.KEPT_PACKAGES)
-            end = run_segments(
-                chain, draft, packages, self._exit_code, run, lambda record, parts: record.require_complete(None)
-            )
+            try:
+                end = run_segments(chain, draft, packages, self._exit_code, run_segment, _require_complete)
+            finally:
+                self._show_new_notes(chain)
+            shown = chain.batch.read_segment_notes().values()
             for line in (*chain.batch.list_chain_notes(), *end.joined.list_notes()):
-                self._results.add_note(place, line)
+                if line not in shown:
+                    self._results.add_note(place, line)
             return RanHere((end.joined.element,), (end.joined.log,), end.ran.fuel_used)
 
         with open_local_chain(self._drafts.names[place], is_forced=self._is_forced) as chain:

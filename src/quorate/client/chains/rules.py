@@ -26,14 +26,16 @@ from quorate.client.records.draft_origin import Origin
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import hash_content, list_contents
+from quorate.client.results.remarks import split_off_remarks
 from quorate.crypto.digests import KEY_BYTES, digest
 from quorate.execute.containers.task import split_off_image
 from quorate.execute.kinds import kind_of
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
-from quorate.model.runs.output import Output
+from quorate.model.runs.output import INCOMPLETE_REMARK, Output
 from quorate.model.runs.segments import can_be_state, list_folders_above
-from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.trap import NO_MATCH, RunStatus
+from quorate.model.runs.vote_patterns import VotePatterns
 from quorate.model.runs.workspace import PACKAGES, RunInput
 from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import Digest
@@ -49,6 +51,10 @@ FUEL_FIRST = (
     "stopped when its own clock shows a fifth of the time limit"
 )
 LESS_FUEL = "to get the files of a WebAssembly segment, pass a --fuel that runs out before its time does"
+LOST_STATE = (
+    "what a segment does not return is missing in the next, so a program that resumes from it starts again and may "
+    "never end; if yours does, stop the chain, and save its state as regular files in the working directory"
+)
 KEPT_PACKAGES = "a chain keeps the runtime and packages that it began with; --force begins again"
 CHANGEABLE_OPTIONS = frozenset(
     {
@@ -70,9 +76,12 @@ class JoinedRun(NamedTuple):
     removed: tuple[str, ...]
 
     def list_notes(self) -> list[str]:
-        if not self.removed:
-            return []
-        return [f"the program removed {some(self.removed)}, in its jobs only; your own files are not deleted"]
+        notes = []
+        if self.removed:
+            notes.append(f"the program removed {some(self.removed)}, in its jobs only; your own files are not deleted")
+        if self.element.ok and self.element.unmatched:
+            notes.append(f"the result has no file for --vote-on {some(self.element.unmatched)}: the program removed it")
+        return notes
 
 
 def identify_chain(draft: Draft, words: Sequence[str], typed: Mapping[str, Any]) -> Digest:
@@ -138,6 +147,34 @@ def list_date_notes(draft: Draft, following: Draft) -> dict[str, str]:
             "not getctime or ls -c"
         )
     return notes
+
+
+def list_loss_notes(seen: Element, record: RunRecord, log: bytes, *, is_last: bool) -> dict[str, str]:
+    """Return notes, by their cause, on what a segment has not returned. `read_record` gives `record` and `seen`."""
+    notes: dict[str, str] = {remark.kind: str(remark) for remark in split_off_remarks(log)[1]}
+    if line := record.describe_temporary_files():
+        notes["temporary"] = line
+    if seen.ok and not is_last and not notes.keys().isdisjoint(("left_out", "stray", "temporary")):
+        notes["lost_state"] = LOST_STATE
+    return notes
+
+
+def accept_removed_state(chain: Chain, element: Element, log: bytes) -> Element:
+    """Return the segment as a success if its only fault is that it has deleted voted files of earlier segments.
+
+    Providers see one segment only, so they vote for `no_match` if a program cleans up its restart file at its end.
+    """
+    if element.status != NO_MATCH or element.exit_code:
+        return element
+    patterns = VotePatterns(element.unmatched)
+    # A pattern is also unmatched if it names a link, which is a lost result. Unless the pattern matches a returned file
+    # too, only the log tells so.
+    if INCOMPLETE_REMARK in log or any(patterns.list_matching(name_of(path)) for path in element.files):
+        return element
+    earlier = {pattern for path in chain.list_written_paths() for pattern in patterns.list_matching(name_of(path))}
+    if never_matched := tuple(pattern for pattern in element.unmatched if pattern not in earlier):
+        return dataclasses.replace(element, unmatched=never_matched)
+    return dataclasses.replace(element, status=RunStatus.SUCCESS)
 
 
 def _find_alike(paths: Sequence[str]) -> list[str]:

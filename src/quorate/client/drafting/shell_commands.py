@@ -1,19 +1,22 @@
 """Warns if a container's shell command names local files that the job does not have.
 
 Only the files that are words of the command itself are sent, so a name inside `sh -c` or inside a script would make the
-job fail after it has been paid for. The search is a heuristic, and therefore never decides what is sent.
+job fail after it has been paid for. Without an index such as `reads.bam.bai`, a tool may even succeed with another
+result. The search is a heuristic, and therefore never decides what is sent.
 """
 
 from __future__ import annotations
 
 import os
 import re
-from collections.abc import Callable, Collection, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterator, Sequence
 from pathlib import Path
 
 from quorate.files.file_formatting import quote_words, some
 from quorate.files.user_notes import ImportantNote
 from quorate.model.runs.workspace import Workspace
+from quorate.scripts.job_files import placed
 from quorate.scripts.languages.shell.files import WORD, find_files
 from quorate.scripts.languages.text_search import text_of
 from quorate.scripts.request import RunRequest
@@ -23,6 +26,7 @@ OPTIONS_MAX = 6
 """If more options would be needed, the note suggests sending the whole directory."""
 _RUNS_TEXT = re.compile(r"-[a-zA-Z]*c[a-zA-Z]*")
 _SHEBANG = re.compile(rb"#![^\n]*[/ ](%s)\b" % "|".join(SHELLS).encode())
+_SUFFIX = re.compile(r"\.\w+")
 _CREATES = re.compile(r"(?:>|\s-o\s|\s--?out(?:put)?[\s=]) *([^\s;|&]+)|\bmkdir ([^\n;|&]+)")
 
 
@@ -30,21 +34,58 @@ def note_unsent_in_shell(
     request: RunRequest, workspace: Workspace, sent: Collection[str], is_in_image: Callable[[str], bool]
 ) -> None:
     """Print a note if the container's shell code names local files or directories that are neither among the `sent`
-    paths nor in the image."""
+    paths nor in the image, or if such files lie beside an input and are named after it."""
     command = [workspace.name, *request.arguments]
     text = _collect_shell_code(command, workspace)
     unsent = [path for path in _list_unsent(text, sent) if not is_in_image(path)]
-    if not unsent:
+    words = dict.fromkeys(word.removeprefix("./") for word in command)
+    inputs = {*request.each_files, *(word for word in words if word in sent and os.path.isfile(word))}
+    present = set(sent)
+    found = set(_find_companions(inputs, text)).difference(inputs, unsent)
+    companions = sorted(path for path in found if placed(path)[0] not in present and not is_in_image(path))
+    causes = []
+    if unsent:
+        causes.append(f"the shell command names {some(unsent, 3)}")
+    if companions:
+        causes.append(f"the program may look beside its input for {some(companions, 3)}")
+    if not causes:
         return
     fix = "add what it needs to the job's files or folders"
     if request.command_with:
         # With --file or --dir, the files that are words of the command are no longer sent unless they are listed too.
-        words = dict.fromkeys(word.removeprefix("./") for word in command)
-        paths = [*unsent, *(word for word in words if word in request.files)]
-        options = [word for path in paths for word in ("--dir" if os.path.isdir(path) else "--file", path)]
-        fix = f"pass {quote_words(options) if len(paths) <= OPTIONS_MAX else '--dir .'}"
-    message = f"the shell command names {some(unsent, 3)}, which the job does not have; to send that, {fix}"
-    request.note(ImportantNote(message))
+        named = [word for word in words if word in request.files]
+        fix = _advise_on_options([*unsent, *companions], named, is_each=bool(request.each_files))
+    request.note(ImportantNote(f"{', and '.join(causes)}, which the job does not have; to send that, {fix}"))
+
+
+def _advise_on_options(unsent: Sequence[str], named: Sequence[str], *, is_each: bool) -> str:
+    """Return the options that send the `unsent` paths together with the files that the command has `named`."""
+    paths = [*unsent, *named]
+    if len(paths) > OPTIONS_MAX:
+        folders = sorted({os.path.dirname(path) for path in unsent})
+        if any(folder.startswith(os.pardir) for folder in folders):  # --dir would not put them beside their inputs
+            return "pass --file for each of them, and for each file that the command names"
+        paths = [*folders, *(path for path in named if os.path.dirname(path) not in folders)]
+        if "" in folders or len(paths) > OPTIONS_MAX:  # the results of --each may not lie in a directory that is sent
+            return "pass --dir ." + (", and --out with a directory outside this one" if is_each else "")
+    options = [word for path in paths for word in ("--dir" if os.path.isdir(path) else "--file", path)]
+    return f"pass {quote_words(options)}"
+
+
+def _find_companions(inputs: Collection[str], text: str) -> Iterator[str]:
+    """Yield the files beside the inputs that add a suffix to an input's name, as `a.dat.idx` does. One that replaces
+    the suffix, as `a.idx` does, counts only if the shell code `text` has that suffix."""
+    names = defaultdict(set)
+    for name in inputs:
+        names[os.path.dirname(name)].add(os.path.basename(name))
+    created = {Path(word).suffix for match in _CREATES.findall(text) for word in WORD.findall(" ".join(match))}
+    mentioned = set(_SUFFIX.findall(text))
+    for folder, own in names.items():
+        stems = {Path(name).stem for name in own}
+        for path in Path(folder).glob("*.*"):
+            is_companion = path.stem in own or (path.stem in stems and path.suffix in mentioned)
+            if is_companion and path.suffix not in created and path.is_file():
+                yield str(path)
 
 
 def _collect_shell_code(command: Sequence[str], workspace: Workspace) -> str:

@@ -68,11 +68,18 @@ def find_files(pattern: str, results: Path) -> list[EachFile]:
 
 def describe_files(names: Sequence[str]) -> list[EachFile]:
     """Describe the files with these sorted, relative paths. Raises InvalidField."""
+    folders = name_result_folders(names, os.getcwd())
+    return [_describe(name, f"{ELEMENTS_FOLDER}/{folder}") for name, folder in zip(names, folders, strict=True)]
+
+
+def name_result_folders(names: Sequence[str], directory: str) -> list[str]:
+    """Return the path below `elements/` for the results of each file. The `names` are relative to `directory`."""
     folders = [Path(name).stem for name in names]
     if len({folder.casefold() for folder in folders}) < len(folders) or {".", ".."} & set(folders):
-        above = os.path.commonpath([os.path.dirname(os.path.abspath(name)) for name in names])
-        folders = [os.path.relpath(name, above) for name in names]
-    return [_describe(name, f"{ELEMENTS_FOLDER}/{folder}") for name, folder in zip(names, folders, strict=True)]
+        paths = [os.path.normpath(os.path.join(directory, name)) for name in names]
+        above = os.path.commonpath([os.path.dirname(path) for path in paths])
+        return [os.path.relpath(path, above) for path in paths]
+    return folders
 
 
 def _describe(name: str, folder: str) -> EachFile:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple, Protocol
@@ -21,9 +21,10 @@ from quorate.client.results.unchecked_saving import keep_unchecked
 from quorate.crypto.digests import blob_digest
 from quorate.errors import DiskFull, InvalidField, QuorateError, ReplaceFix, WorldError
 from quorate.execute.native.array_elements import PRINTED_FILE, move_path
-from quorate.files.file_formatting import printable
+from quorate.files.file_formatting import printable, some
 from quorate.files.private import ProcessLock, make_private_folder
 from quorate.files.user_cache import cache_folder
+from quorate.model.runs.segments import list_folders_above
 from quorate.model.runs.step_array import ELEMENTS_FOLDER
 
 UNCHECKED_FOLDER = f"unchecked-{ELEMENTS_FOLDER}"
@@ -125,8 +126,9 @@ class FileResults:
             saved = save_files(files, self._out)
         written = [file.place for file in saved if file.how != "withheld"]
         stamps = {os.path.relpath(path, self._locate(folder)): _stamp(path) for path in written}
-        # If a result could not be saved at its own path, the next command must repeat the run.
-        is_done = error is None and not any(file.how in ("withheld", "beside") for file in saved)
+        # If a result could not be saved at its own path, the next command must repeat the run, unless the disk can
+        # never give it that path.
+        is_done = error is None and not any(file.how in ("withheld", "beside") and not file.is_folded for file in saved)
         name = self._drafts.names[place] if is_done else ""
         terms = (self._drafts.settings, self._drafts.packages.get(place, ""), self._drafts.skips_missing)
         self._journal.add(SavedRun(folder, name, stamps, paid_micro, *terms))
@@ -162,6 +164,21 @@ def open_results(drafts: NamedRuns, out: Path | None) -> Iterator[FileResults]:
             yield FileResults(drafts, out, journal)
     finally:
         lock.release()
+
+
+def list_other_results(results: Path, own: Iterable[str]) -> list[str]:
+    """Return a note if the directory `results` has more than the subdirectories `own`, or else nothing.
+
+    Results of removed inputs stay there, and a later `cat elements/*/...` would include them.
+    """
+    known = set(own)
+    above = {parent for folder in known for parent in list_folders_above(folder)}
+    entries = (entry for parent in ("", *above) for entry in (results / parent).glob("*"))
+    known |= above
+    others = sorted(str(entry) for entry in entries if str(entry.relative_to(results)) not in known)
+    if not others:
+        return []
+    return [f"not from this run: {some(others)}; move or delete such earlier results before you combine the others"]
 
 
 def measure_results(elements: Sequence[Element]) -> int:

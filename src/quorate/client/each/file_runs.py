@@ -20,7 +20,7 @@ from quorate.client.blocking import Quorate
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted
 from quorate.client.each.file_results import Ending, measure_results
-from quorate.client.formatting.run_endings import find_run_error, find_stray_remark
+from quorate.client.formatting.run_endings import find_run_error
 from quorate.client.functions.map_journal import JournalEntry, MapJournal
 from quorate.client.functions.map_progress import MapProgress
 from quorate.client.functions.part_window import RUNNING_MAX, Part, PartWindow, StartedPart, can_give_result
@@ -30,6 +30,7 @@ from quorate.client.local.machine_limits import with_machine_limits
 from quorate.client.local.run_errors import error_of
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
+from quorate.client.results.remarks import Remark, split_off_remarks
 from quorate.client.results.result import Result
 from quorate.client.results.result_files import SavedFile
 from quorate.execute.kinds import kind_of
@@ -127,6 +128,8 @@ class FileRuns(PartWindow[StartedFiles, OpenedRuns]):
         self.paid_micro = 0
         """What the jobs that this command has started have cost."""
         self.agreed: set[int] = set()
+        self.remarks: dict[int, list[Remark]] = {}
+        """The sandbox's remarks on the runs that have any, by the index of the file. `show` does not get them."""
         self._drafts = drafts
         self._results = results
         self._show = show
@@ -142,6 +145,10 @@ class FileRuns(PartWindow[StartedFiles, OpenedRuns]):
         self._noted: set[str] = set()
         self._waits_for_payment = True
         self._paid_micro.append(results.earlier_micro)
+
+    def list_shown_notes(self) -> list[str]:
+        """Return the notes that `show` has got."""
+        return sorted(self._noted)
 
     def run_here(self) -> None:
         """Run the files on this machine, one job after the other."""
@@ -307,7 +314,7 @@ class FileRuns(PartWindow[StartedFiles, OpenedRuns]):
     def _read(self, compute: Quorate, started: StartedFiles, result: Result) -> OpenedRuns:
         runs = OpenedRuns(result, result.elements(), compute.element_logs(started.job))
         if started.draft.origin and started.draft.origin.script:
-            RunRecord(compute.origin_of(started.job), runs.elements).require_complete(None)
+            RunRecord(compute.origin_of(started.job), runs.elements, is_one_of_many=True).require_complete(None)
         return runs
 
     def _accept(self, compute: Quorate, started: StartedFiles, runs: OpenedRuns) -> list[Part]:
@@ -347,12 +354,16 @@ class FileRuns(PartWindow[StartedFiles, OpenedRuns]):
             share_micro = (paid_micro + index) // len(elements)  # these shares add up exactly
             self._results.save(place, element, explain(element, logs[index]), started.job, share_micro)
             self.ended_calls += 1
-            if stray := find_stray_remark(element.unchecked.log if element.unchecked else logs[index]):
-                self._results.add_note(place, stray)
-            for text in filter(None, (logs[index].decode(errors="replace").removesuffix("\n"), *notes)):
+            log, remarks = split_off_remarks(logs[index])
+            self._keep_remarks(place, remarks)
+            for text in filter(None, (log.decode(errors="replace").removesuffix("\n"), *notes)):
                 self._show(text)
         self._alone.update(again)
         return [Part([place]) for place in again]
+
+    def _keep_remarks(self, place: int, remarks: list[Remark]) -> None:
+        if remarks:
+            self.remarks[place] = remarks
 
     def _failed(self, started: StartedFiles, error: errors.QuorateError) -> list[Part]:
         """Handle a failed job. One run can end a whole array, as by a timeout, so an array's files are retried

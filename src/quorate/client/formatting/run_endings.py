@@ -8,10 +8,11 @@ from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from quorate import errors
 from quorate.client.formatting.units import printable, short, size
+from quorate.client.results.remarks import split_off_remarks
 from quorate.files.file_formatting import some
 from quorate.model.job_parts.media_types import is_of_media
 from quorate.model.program import CONTAINER_KINDS, NATIVE
-from quorate.model.runs.output import INCOMPLETE_REMARK, LIMIT_REMARK, STRAY_REMARK
+from quorate.model.runs.output import INCOMPLETE_REMARK, LIMIT_REMARK
 from quorate.model.runs.trap import NO_MATCH
 from quorate.model.runs.workspace import FILES_MAX, RESERVED_NAMES
 from quorate.model.units import DAY_MS, HOUR_MS, KIB, MIB
@@ -53,9 +54,7 @@ AT_AN_OLD_CAP = f"{AT_THE_CAP}; a script can have more with --here, or on a newl
 AT_THE_END_OF_WEBASSEMBLY = "WebAssembly allows no more: run a script with --runtime native, or do the work in parts"
 NEEDS_THIS_RELEASE = ", for which the providers need a newer Quorate than 0.3.0; or run it with --here"
 NEEDS_NEW_CONTAINERS = ", for which the providers need Quorate 0.7.0 or later; or run it with --here"
-_STRAY_FILES = re.compile(rb"(?m)^%s.*\n\Z" % re.escape(STRAY_REMARK))
 _INCOMPLETE = re.compile(rb"(?m)^%s(.*)$" % re.escape(INCOMPLETE_REMARK))
-STRAY_REMARK_BYTES_MAX = 8 * KIB
 BYTE_OPTIONS = {"memory_bytes": ("--memory-mib", MIB, MORE_MEMORY), "output_bytes": ("--output-kib", KIB, MORE)}
 
 
@@ -148,7 +147,7 @@ def _from_log(ended: str, log: bytes, is_native: bool) -> tuple[str, str]:
     from quorate.files.script_source import PYTHON_2_FIX
     from quorate.scripts.languages.python.unsupported_calls import advice_for
 
-    log = _STRAY_FILES.sub(b"", log)  # this remark follows the program's own last line
+    log, _ = split_off_remarks(log)  # they follow the program's own last line
     line = printable(log.decode(errors="replace").rstrip().rpartition("\n")[2])
     last = line[:REASON_MAX]
     # The run's record lacks pandoc's downloads, so they are found in the log.
@@ -171,12 +170,6 @@ def _from_log(ended: str, log: bytes, is_native: bool) -> tuple[str, str]:
         elif _ERROR_OF_PYTHON_2_CODE.search(last):
             fix = f"if the script is for Python 2, {PYTHON_2_FIX}"
     return f"{ended}: {reason}" if reason else ended, fix
-
-
-def find_stray_remark(log: bytes) -> str:
-    """Return the last line of a container's log if it names files outside the working directory, or else ""."""
-    found = _STRAY_FILES.search(log[-STRAY_REMARK_BYTES_MAX:])
-    return printable(found[0].decode(errors="replace").rstrip()) if found else ""
 
 
 def limit_reached(view: RunTerms, caps: JobLimits, outcome: str, is_native: bool = False) -> tuple[str, str] | None:

@@ -63,10 +63,11 @@ NOTES = {
 
 
 class RunRecord:
-    """The records of all runs of a job."""
+    """The records of all runs of a job. `is_one_of_many` is true for a job of `--each`."""
 
-    def __init__(self, origin: Origin | None, parts: Sequence[Element]) -> None:
+    def __init__(self, origin: Origin | None, parts: Sequence[Element], *, is_one_of_many: bool = False) -> None:
         self._origin = origin
+        self._is_one_of_many = is_one_of_many or bool(origin and origin.chain)
         self._parts = parts
         self._texts = dict[str, dict[str, None]]()
         self._sent = set(origin.sent) if origin else set()
@@ -215,9 +216,8 @@ class RunRecord:
         raise UnsentFiles(message, fix=f"start it again with {options}, or {self._describe_acceptance()}")
 
     def _describe_acceptance(self) -> str:
-        """Return how to accept an incomplete run. `result` would accept only one segment, and not continue a chain."""
-        is_segment = self._origin and self._origin.chain
-        return f"accept the result as it is: {'add' if is_segment else 'quorate result'} --skip-missing"
+        """Return how to accept an incomplete run. `result` would accept one job, and continue no chain or batch."""
+        return f"accept the result as it is: {'add' if self._is_one_of_many else 'quorate result'} --skip-missing"
 
     def notes(self, *, in_python: bool = False) -> list[str]:
         """Return the notes that the user should see with an accepted result."""
@@ -265,13 +265,18 @@ class RunRecord:
             message = f"a library listed a directory that was missing {some(others)}"
             public = "the script listed a directory in which the author has files that the job did not"
             lines.append(ReaderNote(f"{message}; if that matters, add --file or --dir", public))
-        if left := self._of("left"):
-            lines.append(f"the script left {some(left)} in the job: files under /tmp are not returned")
+        if left := self.describe_temporary_files():
+            lines.append(left)
         if unlisted := self.unlisted():
             lines.append(
                 f"the script did not see {some(unlisted)}: keys, credentials and tool directories need --file or --dir"
             )
         return lines
+
+    def describe_temporary_files(self) -> str:
+        """Return a note on the files that the script has left under /tmp, or an empty text."""
+        left = self._of("left")
+        return f"the script left {some(left)} in the job: files under /tmp are not returned" if left else ""
 
     def _list_package_notes(self) -> Iterator[str]:
         origin = self._origin
@@ -339,9 +344,6 @@ class RunRecord:
         """Return the keys, credentials and tool directories that `unsent` excluded and the user has not seen listed."""
         reported = {os.path.normpath(name) for name in self._origin.left_out} if self._origin else set()
         return sorted({os.path.relpath(name, self._folder) for name in self._sieve.left_out} - reported)
-
-    def as_data(self) -> dict[str, list[str]]:
-        return {"notes": lines} if (lines := self.notes()) else {}
 
     def lacked(self) -> list[str]:
         """Return the names of the files and URLs that the run lacked. For an uploaded job the user's files are unknown,
