@@ -7155,6 +7155,9 @@ export interface Risk {
   readonly worst_wrong_ppb: number | null;
   readonly thin_operators: number;
   readonly thin_wrong_ppb: number | null;
+  readonly batch_wrong_ppb: number | null;
+  readonly thin_batch_wrong_ppb: number | null;
+  readonly is_three_of_three_safer: boolean;
 }
 
 /**
