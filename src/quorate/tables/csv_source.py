@@ -25,7 +25,7 @@ from quorate.tables.numbers import Numbers
 from quorate.tables.options import ReadingOptions
 from quorate.tables.selection import offer_skipping_few, require_rows
 from quorate.tables.source import LABEL_COLUMNS_MAX, Source, folded, rows_in_words
-from quorate.tables.spelling import NA_MARKERS, Kind
+from quorate.tables.spelling import NA_MARKERS, TRUTHS, Kind
 from quorate.tables.text_column import TextColumn, column_with
 from quorate.tables.text_numbers import numbers_of, proved_marks
 from quorate.tables.total_labels import labels_of
@@ -125,6 +125,9 @@ class CsvSource(Source):
 
     def cells(self, index: int) -> TextColumn:
         return self._grid.columns[index].take(self._body.rows)
+
+    def is_boolean(self, index: int) -> bool:
+        return all(text.strip().lower() in TRUTHS for text in self.cells(index).distinct()[0])
 
     def _find_nulls(self, index: int) -> Any:
         texts, codes = self.cells(index).distinct()

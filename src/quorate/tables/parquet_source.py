@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
@@ -23,6 +24,8 @@ LABEL_LETTERS_MAX = 80
 PROSE_BYTES = 300
 """A large text column with more bytes per row than this is taken for prose, and is not searched for labels."""
 SMALL_COLUMN_BYTES = 4 * MIB
+_NULLABLE_TYPE = re.compile(r"(U?Int|Float)\d+|boolean|string|.*\[pyarrow\]")
+"""The names under which pandas saves the types that have `pd.NA`."""
 
 
 class ParquetSource(Source):
@@ -57,6 +60,18 @@ class ParquetSource(Source):
                 parts = list(map(_array_of, self._chunks(index)))
             self._cells[index] = np.ma.concatenate(parts) if any(map(np.ma.is_masked, parts)) else np.concatenate(parts)
         return self._cells[index]
+
+    def is_boolean(self, index: int) -> bool:
+        return pa.types.is_boolean(self.schema.types[index]) and (
+            self.is_nullable(index) or not self.nulls(index).any()
+        )
+
+    def is_nullable(self, index: int) -> bool:
+        try:
+            saved = {column["field_name"]: column["numpy_type"] for column in self.schema.pandas_metadata["columns"]}
+            return _NULLABLE_TYPE.fullmatch(saved[self.names[index]]) is not None
+        except (KeyError, TypeError, ValueError):  # Another program than pandas has written the file.
+            return False
 
     def find_categories(self, index: int) -> tuple[list[Any], Any] | None:
         if not pa.types.is_dictionary(self.schema.types[index]):

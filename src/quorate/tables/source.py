@@ -31,8 +31,6 @@ class Source(ABC):
     """A mask of the rows that the user has selected, or None if there is no selection."""
     pandas_index: Any = None
     """The index of the rows, if the source is a DataFrame or a Series."""
-    pandas_types: Sequence[Any] = ()
-    """The dtype of each column, or None for one that has none, if the source is a DataFrame or a dict of columns."""
     aliases: Sequence[Sequence[str]] = ()  # for each column, its name followed by its other names
     form = ""
     """A description of how the file was read."""
@@ -68,6 +66,14 @@ class Source(ABC):
 
     def _find_nulls(self, index: int) -> Any:
         return np.array([_is_null(cell) for cell in self.cells(index)], bool)
+
+    @abstractmethod
+    def is_boolean(self, index: int) -> bool:
+        """Return whether pandas would read the column with a boolean dtype."""
+
+    def is_nullable(self, index: int) -> bool:
+        """Return whether pandas would read a missing cell of the column as `pd.NA`, and not as NaN."""
+        return False
 
     def find_categories(self, index: int) -> tuple[list[Any], Any] | None:
         """Return the categories that a column's type lists and each cell's index among them, or None."""
@@ -129,7 +135,7 @@ class ArraySource(Source):
         named = _list_columns(source, columns)
         self.pandas_index = source.index if hasattr(source, "iloc") else None
         self.names = [str(name) for name, _ in named]
-        self.pandas_types = [getattr(cells, "dtype", None) for _, cells in named]
+        self._types = [getattr(cells, "dtype", None) for _, cells in named]
         self._arrays = [array_of(cells) for _, cells in named]
         self._categoricals = {
             at: getattr(cells, "array", cells)
@@ -147,6 +153,13 @@ class ArraySource(Source):
 
     def cells(self, index: int) -> Any:
         return self._arrays[index]
+
+    def is_boolean(self, index: int) -> bool:
+        dtype = self._types[index]
+        return getattr(self._arrays[index].dtype if dtype is None else dtype, "kind", "") == "b"
+
+    def is_nullable(self, index: int) -> bool:
+        return str(getattr(self._types[index], "na_value", None)) == "<NA>"
 
     def find_categories(self, index: int) -> tuple[list[Any], Any] | None:
         found = self._categoricals.get(index)

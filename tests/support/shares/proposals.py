@@ -11,7 +11,7 @@ from quorate.model.shares.mpc_owners import DataOwner, OwnersProposal
 from quorate.model.signing.identity import Suite
 from quorate.products.shares.client.owners.proposal_folder import ProposalFolder, put, signed_by
 from quorate.products.shares.client.owners.proposal_summary import ProposedWork
-from quorate.products.shares.client.owners.propose import Proposed
+from quorate.products.shares.client.studies.study_tracing import Proposed
 
 NETWORK = bytes(32)
 PROPOSER = Identity.generate(Suite.ED25519, Random(1).randbytes)

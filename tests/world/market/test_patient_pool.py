@@ -19,7 +19,6 @@ def test_wrong_results_stay_within_the_quoted_count(is_desktops):
     totals = {}
     for strategy in ("patient", "staller"):
         trials = [run_trial(strategy, Trial(JOBS, seed, is_desktops=is_desktops)) for seed in SEEDS]
-        # Each seed has its own weights, and so its own quote.
         counts = [trial["counts"]["thin_wrong_runs" if is_desktops else "wrong_runs"] for trial in trials]
         wrong = [trial["wrong"] for trial in trials]
         print(strategy, "quoted:", counts, "wrong:", wrong, "finished:", [trial["finished"] for trial in trials])

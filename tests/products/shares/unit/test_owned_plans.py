@@ -20,11 +20,11 @@ from quorate.model.job_parts.mpc_plan import PlanStep
 from quorate.model.proposal_files import ProposedColumn
 from quorate.mpc import field
 from quorate.mpc.plans.circuit import PRIMES
-from quorate.products.shares.client.owners import propose
 from quorate.products.shares.client.owners.noise import epsilon_of_all
 from quorate.products.shares.client.owners.proposal_folder import ProposalFolder
 from quorate.products.shares.client.owners.proposal_summary import ProposedWork
 from quorate.products.shares.client.owners.propose import AverageTerms, Proposed, average_of, study_of
+from quorate.products.shares.client.studies import study_tracing
 
 pytestmark = pytest.mark.slow
 
@@ -46,8 +46,8 @@ def read(folder: Path, proposed: Proposed, least: int = 0) -> dict[str, str]:
 @pytest.fixture
 def careless_proposer(monkeypatch: pytest.MonkeyPatch) -> None:
     """Make the proposer's client offer every study as one of sums, without an outline."""
-    monkeypatch.setattr(propose, "sums_in", lambda *_: None)
-    monkeypatch.setattr(propose, "require_closed", lambda _: None)
+    monkeypatch.setattr(study_tracing, "sums_in", lambda *_: None)
+    monkeypatch.setattr(study_tracing, "require_closed", lambda _: None)
 
 
 def test_the_words_follow_from_the_plan(tmp_path: Path) -> None:

@@ -177,6 +177,22 @@ def test_nan_beside_a_nullable_condition_is_refused_with_advice_that_works():
     assert compare("(t.agreed | t.lost.fillna(False).astype(bool)).sum()", tables) == "same"
 
 
+@pytest.mark.parametrize("suffix", ["csv", "parquet"])
+def test_a_saved_table_has_the_booleans_that_pandas_reads(tmp_path, suffix):
+    table = pd.DataFrame({"smokes": [True, False, True, True], "drinks": [True, True, False, True], "n": [0, 1, 1, 0]})
+    path = tmp_path / f"people.{suffix}"
+    getattr(table, f"to_{suffix}")(path, index=False)
+    program = qs.program(lambda t: ((~t.smokes).sum(), (t.smokes + t.drinks).sum(), (-t.n).sum()), style="pandas")
+    assert program.preview(qs.table(path)) == (1, 4, -2)
+
+
+@pytest.mark.parametrize(("dtype", "rows"), [("Int64", 1), ("int64[pyarrow]", 1), ("float64", 3)])
+def test_a_parquet_file_keeps_its_nullable_types(tmp_path, dtype, rows):
+    pd.DataFrame({"n": pd.Series([2, None, 5, None], dtype=dtype)}).to_parquet(path := tmp_path / "visits.parquet")
+    program = qs.program(lambda t: t[t.n != 2].shape[0], style="pandas")
+    assert program.preview(qs.table(path)) == program.__wrapped__(pd.read_parquet(path)) == rows
+
+
 def test_a_study_combines_conditions_after_a_left_merge():
     left = pd.DataFrame({"id": range(60), "ill": np.arange(60) % 2 == 0})
     right = pd.DataFrame({"id": range(30), "away": np.arange(30) % 3 == 0})

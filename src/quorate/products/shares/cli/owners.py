@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from quorate.cli.options.option_cache import PreparedApp
     from quorate.client.client import Client
     from quorate.products.shares.client.owners.proposal_summary import ProposalReading
-    from quorate.products.shares.client.owners.propose import Proposed
+    from quorate.products.shares.client.studies.study_tracing import Proposed
 
 AVERAGE = "average"
 READ = (errors.BadProposal, errors.RevealingPlan, errors.MissingExtra)  # errors that each command's help lists

@@ -14,7 +14,7 @@ import functools
 import inspect
 import sys
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Literal, Never, Unpack, overload
+from typing import Any, Literal, Never, Unpack, overload
 
 from quorate.client.blocking import connect
 from quorate.client.client import Home, aconnect
@@ -27,15 +27,13 @@ from quorate.model.shares.mpc_session import TWO_CAN_READ
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.reference import evaluate
 from quorate.products.shares.client.drafts import PlanOptions, draft_of
-from quorate.products.shares.client.frames.frame import open_frame
+from quorate.products.shares.client.frames.frame import choose_tracing
 from quorate.products.shares.client.functions import whole_number
 from quorate.products.shares.client.sessions.postprocessing import finished
+from quorate.products.shares.client.studies.preview import SuppressedResults, report_suppressed
 from quorate.products.shares.client.tracing.secret import TRACING
-from quorate.products.shares.client.tracing.tracer import Traced, TraceOptions, trace
+from quorate.products.shares.client.tracing.tracer import Traced, trace
 from quorate.tables.fixed_point import PLACES_MAX
-
-if TYPE_CHECKING:
-    from quorate.products.shares.client.owners.study_preview import SuppressedResults
 
 
 class ProgramOptions(PlanOptions, total=False):
@@ -119,10 +117,6 @@ def program(
     return functools.partial(SharesProgram, options=options) if function is None else SharesProgram(function, options)
 
 
-def choose_tracing(options: Mapping[str, Any]) -> TraceOptions:
-    return TraceOptions(options.get("places"), open_frame if options.get("style") == "pandas" else None)
-
-
 def _print_operators(job: str, operators: Sequence[str]) -> None:
     if operators:
         who = f"{len(operators)} operators compute job {job[:12]}: {', '.join(operators)}."
@@ -133,11 +127,9 @@ def preview_call(
     program: SharesProgram, arguments: Sequence[Any], keywords: Mapping[str, Any]
 ) -> tuple[Any, list[SuppressedResults]]:
     """Compute a call on this machine. Return its value, and the parts of it that a study would suppress."""
-    from quorate.products.shares.client.owners.study_preview import report_suppressed  # It imports this module.
-
     traced = program.trace(*arguments, **keywords)
     value = finished(traced.finish, evaluate(check(traced.plan), traced.arrays))
-    return value, report_suppressed(program, arguments, keywords)
+    return value, report_suppressed(program.__wrapped__, program.stated, arguments, keywords)  # type: ignore[attr-defined]
 
 
 class SharesProgram:

@@ -25,7 +25,13 @@ from quorate.products.shares.client.frames.summary import Summary, record_step
 from quorate.products.shares.client.frames.unused_categories import note_exclusions
 from quorate.products.shares.client.sessions.postprocessing import import_pandas_results
 from quorate.products.shares.client.tracing.secret import LikePandas, Secret, apply, shared
+from quorate.products.shares.client.tracing.tracer import TraceOptions
 from quorate.tables import DataTable
+
+
+def choose_tracing(options: Mapping[str, Any]) -> TraceOptions:
+    """Return how to trace a program that has these options in its decorator."""
+    return TraceOptions(options.get("places"), open_frame if options.get("style") == "pandas" else None)
 
 
 def open_frame(argument: Any) -> Any:

@@ -67,12 +67,9 @@ class TableSource(ColumnSource):
 
     def find_type(self, name: str) -> PandasType:
         view = self._table.view(name)
-        dtype = view.source.pandas_types[view.position] if view.source.pandas_types else None
-        if dtype is None:
-            dtype = view.source.cells(view.position).dtype
         return PandasType(
-            truth="bool" if dtype.kind == "b" else "",
-            is_nullable=str(getattr(dtype, "na_value", None)) == "<NA>",
+            truth="bool" if view.source.is_boolean(view.position) else "",
+            is_nullable=view.source.is_nullable(view.position),
             is_categorical=view.is_text and view.source.find_categories(view.position) is not None,
         )
 

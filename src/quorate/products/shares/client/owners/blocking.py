@@ -31,13 +31,13 @@ from quorate.products.shares.client.owners.propose import (
     AverageTerms,
     OwnerNames,
     ProposalTerms,
-    Proposed,
     average_of,
     named_owners,
     study_of,
 )
 from quorate.products.shares.client.owners.propose import propose as write_proposal
 from quorate.products.shares.client.program import SharesProgram
+from quorate.products.shares.client.studies.study_tracing import Proposed
 from quorate.tables.options import ReadingKeywords
 
 T = TypeVar("T")

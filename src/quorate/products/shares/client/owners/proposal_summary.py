@@ -17,16 +17,13 @@ from quorate.mpc.plans.several_owners import Term, sum_plan, sums_in
 from quorate.products.shares.client.owners.noise import DELTA, DEVIATIONS_OF_ROOM, own_deviation
 from quorate.products.shares.client.owners.proposal_folder import ProposalFolder
 from quorate.products.shares.client.studies.expansion import Expansion, expand
-from quorate.products.shares.client.studies.operations import OwnedColumn
+from quorate.products.shares.client.studies.operations import ROUNDS_TO_INTEGERS, OwnedColumn
 from quorate.products.shares.client.studies.risks import ROWS_CAN_BE_READ, describe_bits, list_warnings
 from quorate.tables import Column, folded
 
 ROWS_PER_SUM, ROWS_MIN = 5, 10
 """The fewest rows per revealed sum, and in total. With fewer, the sums could nearly be solved for the rows."""
 ID_DIGITS = 32
-ROUNDS_TO_INTEGERS = " "
-"""Ends the name of a column for which a study declares 0 decimal places, so that owners round it; an undeclared one is
-never rounded. Earlier releases would reject a new field in a proposal, but they ignore this space in a name."""
 _NAME_LENGTH_MAX = 48
 _PLAIN = re.compile(rf"\w[\w .%/-]{{0,{_NAME_LENGTH_MAX - 1}}}")
 

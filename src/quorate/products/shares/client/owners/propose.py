@@ -1,9 +1,7 @@
-"""Proposes a joint computation. A study (a function of tables) is traced here, so owners get a plan, never code."""
+"""Proposes a joint computation: a study, which is a function of tables, or an average of vectors."""
 
 from __future__ import annotations
 
-import contextlib
-import inspect
 import math
 import tempfile
 from collections.abc import Mapping, Sequence
@@ -13,40 +11,35 @@ from pathlib import Path
 from typing import NamedTuple
 
 import msgspec
-from msgspec.structs import replace
 
 from quorate.api.error_codes import error_named
 from quorate.client.client import Client
 from quorate.client.payments.money import account_named
 from quorate.client.wall_clock import now_ms
 from quorate.crypto.digests import KEY_BYTES, value_digest
-from quorate.errors import BadEpsilon, BadPlan, InvalidField, NameTaken, RevealingPlan, UnknownAccount, WrongArguments
+from quorate.errors import BadEpsilon, InvalidField, NameTaken, UnknownAccount, WrongArguments
 from quorate.files.local_paths import require_local
 from quorate.model.demands import operators_named
 from quorate.model.job import PARTS
 from quorate.model.job_parts.mpc_plan import Plan, PlanInput
-from quorate.model.proposal_files import ColumnRole, ProposalFile, ProposalSheet, ProposedColumn
+from quorate.model.proposal_files import ProposalFile, ProposalSheet, ProposedColumn
 from quorate.model.responses.views import Quote
 from quorate.model.serialization.codec import encode
 from quorate.model.shares.mpc_owners import OWNERS_MAX, DataOwner, OwnersProposal
-from quorate.model.shares.study_outline import MIN_ROWS, StudyOutline
 from quorate.model.units import AMOUNT_MAX, Millis, NodeId
 from quorate.model.users.grant import DID, account_of
 from quorate.mpc.plans.checker import check
-from quorate.mpc.plans.several_owners import owned_plan, require_closed, sum_plan, sums_in
+from quorate.mpc.plans.several_owners import require_closed, sum_plan
 from quorate.products.shares.client.drafts import plan_draft
 from quorate.products.shares.client.functions import whole_number
 from quorate.products.shares.client.owners.inputs import AVERAGE_PLACES
 from quorate.products.shares.client.owners.noise import DEVIATIONS_OF_ROOM, own_deviation
 from quorate.products.shares.client.owners.proposal_folder import PROPOSAL, FolderName, ProposalFolder, put, signed_by
-from quorate.products.shares.client.owners.proposal_summary import ROUNDS_TO_INTEGERS, ProposedWork, require_min_rows
-from quorate.products.shares.client.program import SharesProgram, choose_tracing
+from quorate.products.shares.client.owners.proposal_summary import ProposedWork, require_min_rows
+from quorate.products.shares.client.program import SharesProgram
 from quorate.products.shares.client.sessions.postprocessing import Earlier, packed
-from quorate.products.shares.client.studies.expansion import expand
-from quorate.products.shares.client.studies.operations import OwnedColumn
-from quorate.products.shares.client.studies.stand_ins import ExpectedTable, StandIn, resize
-from quorate.products.shares.client.tracing.tracer import Traced, trace
-from quorate.tables import Column, column_of
+from quorate.products.shares.client.studies.study_tracing import Proposed, trace_study
+from quorate.tables import column_of
 from quorate.tables.fixed_point import FOUND_PLACES_MAX
 
 HOURS, HOURS_MAX = 72, 24 * 30
@@ -55,133 +48,19 @@ EPSILON_MAX = 1000
 AVERAGED_MAX = 8_300_000
 """The most numbers, over all owners, whose shares fit into the input of one operator."""
 OwnerNames = Mapping[str, str] | Sequence[str]
-_ONE_TABLE = "a single owner calls study.run(qs.table(...)) instead"
 
 
-class Proposed(NamedTuple):
-    """A proposal without account ids and operators. `columns` is by owner; `finish` has the client's last steps."""
-
-    plan: Plan
-    finish: bytes
-    columns: dict[str, list[ProposedColumn]]
-    key: str = ""
-    clip: int = 0
-    epsilon_milli: int = 0
-    outline: StudyOutline | None = None
-
-
-def study_of(program: SharesProgram, min_rows: int | None = None, rows: Mapping[str, int] | None = None) -> Proposed:
-    """Trace a study. Each parameter with an `expect` default names an owner, with hyphens for underscores.
-
-    It gets an outline if it does more than add up products, has the style of pandas, or `min_rows` is given. For a
-    preview, `rows` replaces the declared number of rows of each parameter.
-    """
+def study_of(program: SharesProgram, min_rows: int | None = None) -> Proposed:
+    """Return the proposal of a study, which suppresses results over fewer than `min_rows` rows."""
     if not isinstance(program, SharesProgram):
         raise InvalidField(
             "the study (the joint computation that you propose) is not a function marked with @qs.program",
             field="study",
             fix="add @qs.program above the function",
         )
-    for option in sorted(program.stated.keys() - {"places", "style"}):
-        raise InvalidField(
-            "a study cannot set this option in @qs.program",
-            field=option,
-            fix="pass the option to propose or to gather instead",
-        )
-    expected = find_expected(program)
-    if rows:
-        expected = {name: resize(one, rows[name]) for name, one in expected.items()}
-    if len(expected) < 2:
-        fix = "give each owner a parameter such as clinic_b=qs.expect(200, {'age': (0, 120)}); " + _ONE_TABLE
-        raise WrongArguments("a study needs at least two owners", field="study", fix=fix)
-    if len({(one.key, one.key and one.stand_in.rows) for one in expected.values()}) > 1:
-        message = "joined tables need the same key and number of rows"
-        raise WrongArguments(message, field="study", fix="pass the same rows and key to each qs.expect")
-    study = _Study(program, expected)
-    if study.style == "numpy" and min_rows is None:
-        with contextlib.suppress(BadPlan, RevealingPlan):  # A study of sums stays one that older releases can join.
-            return study.propose_sums()
-    return study.propose_outline(MIN_ROWS if min_rows is None else require_min_rows(min_rows))
-
-
-def find_expected(program: SharesProgram) -> dict[str, ExpectedTable]:
-    """Return the tables that the parameters of a program declare with `expect`."""
-    defaults = {name: one.default for name, one in inspect.signature(program).parameters.items()}
-    return {name: one for name, one in defaults.items() if isinstance(one, ExpectedTable)}
-
-
-class _Study:
-    """The function of a study, and stand-ins for the tables of its owners."""
-
-    def __init__(self, program: SharesProgram, expected: dict[str, ExpectedTable]) -> None:
-        self.style = program.stated.get("style", "numpy")
-        self._program = program
-        self._expected = expected
-        self._key = next(iter(expected.values())).key
-        self._stand_ins = {name: StandIn(one) for name, one in expected.items()}
-        if self.style == "numpy" and any(one.identifiers or one.optional for one in expected.values()):
-            message = "only the style of pandas has identifiers and missing cells"
-            raise WrongArguments(message, field="study", fix='write @qs.program(style="pandas")')
-
-    def _trace(self, min_rows: int) -> tuple[Traced, dict[int, OwnedColumn]]:
-        """Return the recording, and the columns that it uses by their number in it, in the order of their owners."""
-        tables = {name: one if self.style == "pandas" else one.table for name, one in self._stand_ins.items()}
-        rows = min((one.rows for one in self._stand_ins.values() if one.rows > 1), default=1) if min_rows else 0
-        options = choose_tracing(self._program.stated)._replace(min_rows=min_rows, study_rows=rows)
-        traced = trace(self._program.__wrapped__, (), tables, options)  # type: ignore[attr-defined]
-        numbers = {id(array): at for at, array in enumerate(traced.arrays)}
-        used = {}
-        for position, (name, stand_in) in enumerate(self._stand_ins.items()):
-            for (_, role), one in stand_in.columns.items():
-                if id(one.integers) in numbers:
-                    column = _propose_column(one, role, self._expected[name])
-                    given = PlanInput(one.integers.shape, max(one.low, -(2**63)), min(one.high, 2**63 - 1))
-                    owned = OwnedColumn(name.replace("_", "-"), 0 if self._key else position, column, given)
-                    used[numbers[id(one.integers)]] = owned
-        if len(used) != len(numbers):
-            message = "the study uses a secret value that belongs to no owner's table"
-            raise WrongArguments(message, field="study", fix="make it a column of a table, or a public number")
-        if unused := {name.replace("_", "-") for name in tables} - {owned.owner for owned in used.values()}:
-            message = f"the study must use every owner's table, but no result depends on that of {min(unused)}"
-            raise WrongArguments(message, field="study", fix=f"remove that parameter; {_ONE_TABLE}")
-        return traced, used
-
-    def propose_sums(self) -> Proposed:
-        """Return the study as sums of products. Raises BadPlan or RevealingPlan if it does more."""
-        traced, used = self._trace(0)
-        circuit = check(traced.plan)
-        by_owner = [[at for at in used if used[at].owner == owner] for owner in _group_columns(used)]
-        plan = owned_plan(traced.plan, by_owner)
-        require_closed(check(plan))
-        sums_in(circuit, [used[at].table for at in sorted(used)])
-        return Proposed(plan, traced.finish, _group_columns(used), self._key)
-
-    def propose_outline(self, min_rows: int) -> Proposed:
-        traced, used = self._trace(min_rows)
-        assert traced.outline is not None
-        numbers = {at: number for number, at in enumerate(used)}
-
-        def renumber(values: tuple[int, ...]) -> tuple[int, ...]:
-            return tuple(numbers.get(at, at) for at in values)
-
-        steps = tuple(replace(step, operands=renumber(step.operands)) for step in traced.outline.steps)
-        outline = replace(traced.outline, steps=steps, outputs=renumber(traced.outline.outputs))
-        plan = expand(outline, list(used.values())).plan
-        return Proposed(plan, traced.finish, _group_columns(used), self._key, outline=outline)
-
-
-def _group_columns(used: dict[int, OwnedColumn]) -> dict[str, list[ProposedColumn]]:
-    columns: dict[str, list[ProposedColumn]] = {}
-    for owned in used.values():
-        columns.setdefault(owned.owner, []).append(owned.column)
-    return columns
-
-
-def _propose_column(column: Column, role: ColumnRole, expected: ExpectedTable) -> ProposedColumn:
-    name = column.name.rstrip(ROUNDS_TO_INTEGERS)
-    if column.name in expected.declared and not column.places and role != "presence":
-        name += ROUNDS_TO_INTEGERS
-    return ProposedColumn(name, column.places, tuple(map(str, column.categories)), role)
+    if min_rows is not None:
+        require_min_rows(min_rows)
+    return trace_study(program.__wrapped__, program.stated, min_rows)  # type: ignore[attr-defined]
 
 
 class AverageTerms(NamedTuple):

@@ -25,6 +25,9 @@ MODELS = frozenset(MODEL_OPERANDS)
 BY_GROUP = frozenset({"quantiles", "kaplan_meier", "logrank"})
 """The first operand of these has a mask for each group. That of the models and of `ranks` is one mask."""
 KNOWN = ELEMENTWISE | MOVES | SUMS | MODELS | BY_GROUP | {"concatenate", "groups", "join", "ranks"}
+ROUNDS_TO_INTEGERS = " "
+"""Ends the name of a column for which a study declares 0 decimal places, so that owners round it; an undeclared one is
+never rounded. Earlier releases would reject a new field in a proposal, but they ignore this space in a name."""
 
 
 class OwnedColumn(NamedTuple):

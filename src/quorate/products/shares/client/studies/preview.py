@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import inspect
 import math
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
@@ -18,13 +18,12 @@ from quorate.errors import BadTable, InvalidField, QuorateError
 from quorate.model.job_parts.mpc_plan import PlanInput
 from quorate.model.proposal_files import ColumnRole, ProposedColumn
 from quorate.model.shares.study_outline import MIN_ROWS, StudyOutline
-from quorate.products.shares.client.frames.frame import open_frame
+from quorate.products.shares.client.frames.frame import choose_tracing, open_frame
 from quorate.products.shares.client.frames.sources import TableSource
-from quorate.products.shares.client.owners.propose import find_expected, study_of
-from quorate.products.shares.client.program import SharesProgram, choose_tracing
 from quorate.products.shares.client.sessions.postprocessing import finished
 from quorate.products.shares.client.studies.expansion import compute_outputs, find_hidden
 from quorate.products.shares.client.studies.operations import OwnedColumn
+from quorate.products.shares.client.studies.study_tracing import find_expected, trace_study
 from quorate.products.shares.client.studies.suppression import Rule
 from quorate.products.shares.client.tracing.tracer import read_argument, tables_in, trace
 from quorate.tables import Column, DataTable
@@ -46,22 +45,26 @@ class _TracedStudy(NamedTuple):
 
 
 def report_suppressed(
-    program: SharesProgram, arguments: Sequence[Any], keywords: Mapping[str, Any]
+    function: Callable[..., Any], options: Mapping[str, Any], arguments: Sequence[Any], keywords: Mapping[str, Any]
 ) -> list[SuppressedResults]:
     """Print a warning for each rule by which a study would suppress results of this call, and return the same.
 
     A program counts as a study if it declares the tables of several owners. One in the style of pandas is also checked
     without that, because a study is usually tried on one table first.
     """
-    is_declared = len(find_expected(program)) > 1
-    if not is_declared and program.stated.get("style") != "pandas":
+    is_declared = len(find_expected(function)) > 1
+    if not is_declared and options.get("style") != "pandas":
         return []
-    call = inspect.signature(program).bind(*arguments, **keywords)
+    call = inspect.signature(function).bind(*arguments, **keywords)
     call.apply_defaults()
     for name, value in call.arguments.items():
-        call.arguments[name] = read_argument(value, name, choose_tracing(program.stated))
+        call.arguments[name] = read_argument(value, name, choose_tracing(options))
     try:
-        study = _trace_declared(program, call.arguments) if is_declared else _trace_undeclared(program, call)
+        study = (
+            _trace_declared(function, options, call.arguments)
+            if is_declared
+            else _trace_undeclared(function, options, call)
+        )
         found = [*_apply_rules(study)] if study else []
     except Exception as error:  # The user's function ran again, with other ranges. Its preview is valid all the same.
         if not isinstance(error, QuorateError):
@@ -75,13 +78,15 @@ def report_suppressed(
     return found
 
 
-def _trace_declared(program: SharesProgram, tables: Mapping[str, Any]) -> _TracedStudy | None:
+def _trace_declared(
+    function: Callable[..., Any], options: Mapping[str, Any], tables: Mapping[str, Any]
+) -> _TracedStudy | None:
     """Return the study as it would be proposed, or None for a study of sums, in which nothing is suppressed."""
-    names = list(find_expected(program))
+    names = list(find_expected(function))
     for name in names:
         if not isinstance(tables[name], DataTable):
             raise BadTable(f"the argument {name} is not a table")
-    proposed = study_of(program, rows={name: tables[name].rows for name in names})
+    proposed = trace_study(function, options, rows={name: tables[name].rows for name in names})
     if proposed.key and len({_list_keys(tables[name], proposed.key) for name in names}) > 1:
         print_warning(
             f"a study matches rows by {proposed.key}, but preview matches them by position, so its values are not "
@@ -161,17 +166,19 @@ class _RecordedSource(TableSource):
         self._used[id(column.integers)] = OwnedColumn(f"table{self._number}", self._number, proposed, given)
 
 
-def _trace_undeclared(program: SharesProgram, call: inspect.BoundArguments) -> _TracedStudy | None:
+def _trace_undeclared(
+    function: Callable[..., Any], options: Mapping[str, Any], call: inspect.BoundArguments
+) -> _TracedStudy | None:
     """Return the call as a study in which each table has an owner, or None if it has other secrets than tables."""
     tables = tables_in(call.arguments)
     used: dict[int, OwnedColumn] = {}
     sources = {id(table): _RecordedSource(table, number, used) for number, table in enumerate(tables)}
-    options = choose_tracing(program.stated)._replace(
+    tracing = choose_tracing(options)._replace(
         open_frame=lambda value: open_frame(sources.get(id(value), value)),
         min_rows=MIN_ROWS,
         study_rows=min((table.rows for table in tables if table.rows > 1), default=1),
     )
-    traced = trace(program.__wrapped__, call.args, call.kwargs, options)  # type: ignore[attr-defined]
+    traced = trace(function, call.args, call.kwargs, tracing)
     if traced.outline is None or any(id(array) not in used for array in traced.arrays):
         return None
     return _TracedStudy(traced.outline, traced.finish, [used[id(array)] for array in traced.arrays], traced.arrays)
