@@ -199,7 +199,7 @@ class Executor(AbstractExecutor):
             self._say(f"rule {step.rule} does not declare {join_some(undeclared)}, so that is not kept")
         # After a failure, the remarks would be about this plugin's own links, which only a complete script removes.
         for remark in printed.remarks:
-            self._say(f"rule {step.rule}: {remark}")
+            self._say(f"rule {step.rule}: {remark}", topic=f"{remark.kind} in {step.rule}")
         return Saved(step, view.program, self._keep_large_files(runner, step, result))
 
     def _keep_large_files(self, runner: Runner, step: Step, result: quorate.Result) -> dict[str, list[str]]:

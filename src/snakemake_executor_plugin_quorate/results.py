@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 import quorate
 from quorate import errors
-from quorate.client.results.remarks import find_remarks
+from quorate.client.results.remarks import Remark, find_remarks
 from quorate.receipt.verify import to_json
 from snakemake_executor_plugin_quorate.records import STATE_DIRECTORY
 from snakemake_executor_plugin_quorate.refusals import is_below, join_some
@@ -23,11 +23,11 @@ LIMITS_FIX = "raise the rule's mem_mb, disk_mb or runtime with --set-resources, 
 
 
 class Printed(NamedTuple):
-    """What a job has printed, the `path` of the file that has it, and a line for each of the job's `remarks`."""
+    """What a job has printed, the `path` of the file that has it, and the `remarks` of its sandbox."""
 
     content: bytes
     path: Path
-    remarks: list[str]
+    remarks: list[Remark]
 
 
 def fetch_result(compute: quorate.Quorate, view: quorate.JobView) -> quorate.Result:
@@ -74,7 +74,7 @@ def save_logs(compute: quorate.Quorate, step: Step, result: quorate.Result) -> P
     for path, content in zip(paths, contents, strict=True):
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(content)
-    return Printed(contents[0], paths[0], [str(remark) for remark in find_remarks(log)])
+    return Printed(contents[0], paths[0], find_remarks(log))
 
 
 def _save_log_directory(directory: str, files: Mapping[str, bytes]) -> None:

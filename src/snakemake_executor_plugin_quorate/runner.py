@@ -13,6 +13,7 @@ from pathlib import Path
 
 import quorate
 from quorate import errors
+from quorate.verify.patient_odds import REDRAWS_MAX
 from snakemake_executor_plugin_quorate.metadata import METADATA_SCRIPT, write_metadata_script
 from snakemake_executor_plugin_quorate.quoted_pool import QuotedPool, ThinPoolError
 from snakemake_executor_plugin_quorate.records import STATE_DIRECTORY, Records
@@ -23,7 +24,6 @@ MICRO = 1_000_000
 POLL_S = 1.0
 SHORTAGE_POLL_S = 5.0
 SHORTAGE_S_MAX = 600
-REDRAWS_MAX = 3
 DATA_SETS_MAX = 6  # a job has at most eight, and its image and its other large files may need one each
 WHAT_IS_SENT = (
     "the providers of each job can read its command, its inputs, the files that its command, its params or "

@@ -24,7 +24,9 @@ INTERNAL_NAMES = {
     "quorate.client.batches.operator_pool.OperatorPool",
     "quorate.client.batches.quoted_odds.describe_batch_odds",
     "quorate.client.batches.quoted_odds.describe_too_few",
+    "quorate.client.results.remarks.Remark",
     "quorate.client.results.remarks.find_remarks",
+    "quorate.verify.patient_odds.REDRAWS_MAX",
 }
 """The plugin ships with Quorate, and shares its reader of remarks, and a batch's odds and its rule for a thin pool."""
 

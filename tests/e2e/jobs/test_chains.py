@@ -164,6 +164,19 @@ def test_a_chain_that_loses_its_state_warns_once_before_it_ends(typed, place, sa
             assert LOST_STATE in json.loads(typed(f"{command} --json").out)["notes"]
 
 
+@pytest.mark.parametrize("place", ["--proof trust", "--here"])
+def test_among_several_chains_the_one_that_loses_its_state_is_named(typed, place):
+    require_containers()
+    Path("tool.tar").write_bytes(busybox_image())
+    write({"in/a.txt": "true", "in/b.txt": "ln -sf steps newest"})
+    script = "echo . >> steps; sh $1; [ $(wc -l < steps) = 2 ] || exit 85"
+    line = f"run {place} --checkpoint-exit-code 85 --each 'in/*.txt' --container tool.tar -- sh -c '{script}' sh {{}}"
+    assert typed(line).err.count(f"first for in/b.txt: {LOST_STATE}") == 1
+    if place != "--here":
+        whole, lost = json.loads(typed("result --json").out)["elements"]
+        assert ("remarks" in whole, LOST_STATE in lost["remarks"]) == (False, True)
+
+
 def test_a_script_is_warned_of_a_checkpoint_in_tmp_but_not_of_one_that_its_last_segment_leaves(typed):
     write({"first.py": COUNT.replace('"first.txt"', '"/tmp/first.txt"')})
     write({"last.py": COUNT.replace("sys.exit(", "step == last and open('/tmp/last.txt', 'w').close()\nsys.exit(")})

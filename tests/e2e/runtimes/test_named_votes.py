@@ -95,7 +95,8 @@ def test_files_outside_the_working_directory_are_named_where_no_log_is_shown(net
 
 def test_a_lost_link_is_named_once_by_each_command(net: Network, tmp_path: Path) -> None:
     script = "echo 1 > table.csv; ln -s table.csv latest.csv"
-    assert run(net, script=script).stderr.count("latest.csv") == 1
+    shown = run(net, script=script).stderr
+    assert (shown.count("latest.csv"), shown.count("write a copy")) == (1, 1)
     assert quorate(net.home, "result").stderr.count("namely latest.csv; write a copy") == 1
     (note,) = json.loads(quorate(net.home, "result", "--json").stdout)["notes"]
     assert "namely latest.csv" in note

@@ -35,8 +35,7 @@ def test_a_remark_is_taken_out_of_the_programs_own_log(line: bytes, kind: str, w
 
 
 @pytest.mark.parametrize("line", [INCOMPLETE_REMARK + b"best.pt\n", LIMIT_REMARK % b"time"])
-def test_a_remark_that_explains_a_failure_stays_in_the_log(line: bytes) -> None:
-    assert len(find_remarks(line)) == 1
+def test_a_line_that_explains_a_failure_stays_in_the_log(line: bytes) -> None:
     assert split_off_remarks(line) == (line, [])
 
 
@@ -46,10 +45,10 @@ def test_a_remark_is_found_after_a_line_without_an_end() -> None:
 
 def test_a_program_can_neither_flood_the_terminal_nor_displace_the_true_remark() -> None:
     forged = STRAY_REMARK + b"\x1b[2J\xff" * 1000 + b"\n"
-    (remark,) = find_remarks(forged * 50)
+    (remark,) = find_remarks(forged)
     assert (remark.text.isprintable(), len(remark.text)) == (True, TEXT_LENGTH_MAX)
     (remark,) = find_remarks(forged * 50 + STRAY_REMARK + b"'/srv/true'\n")
-    assert remark.text.endswith("'/srv/true'")
+    assert remark.text.endswith("'/srv/true' (and 50 similar lines earlier in the log)")
 
 
 def test_an_array_gets_one_note_for_each_kind() -> None:

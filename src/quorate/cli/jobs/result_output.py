@@ -33,7 +33,7 @@ from quorate.client.models.results import ModelResult
 from quorate.client.models.split_results import SplitResult
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.large_files import FileContent, LargeContent, NodeSource, list_contents
-from quorate.client.results.remarks import describe_job_remarks
+from quorate.client.results.remarks import describe_job_remarks, list_cures
 from quorate.client.results.result_files import SavedFile, save_files
 from quorate.client.results.unchecked_saving import SavedUnchecked, keep_unchecked
 from quorate.client.user_text.user_warnings import build_refutation_field
@@ -183,7 +183,9 @@ async def write_result(
     if rest:
         facts["unchecked"] = rest.as_data()
         notes += rest.list_notes()
-    if not ran:  # otherwise this command has printed the log
+    if ran:  # this command has printed the log
+        notes += list_cures(b"".join(logs))
+    else:
         notes += describe_job_remarks(logs)[0]
     if where.stdout is not None:
         write_whole(where.stdout, plaintext, secret=True)

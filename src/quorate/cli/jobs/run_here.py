@@ -39,6 +39,7 @@ from quorate.client.local.places import Place, Watch
 from quorate.client.local.run_errors import error_of
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
+from quorate.client.results.remarks import list_cures
 from quorate.client.results.result_files import SavedFile
 from quorate.client.results.unchecked_saving import keep_unchecked
 from quorate.errors import DiskFull, InvalidField, JobFailed, ReplaceFix, UnsentFiles, UserError, WorldError
@@ -227,7 +228,7 @@ def deliver_local_run(
         render.say_json({"state": "failed" if error else "completed", **ends_as_data(parts, None), **facts, **spent})
         return ended(error, parts, where, output)
     live.finish(stdout_of(parts) if where.stdout is None and is_continued else b"", log)
-    for line in notes:
+    for line in (*notes, *list_cures(log)):
         render.note_field("note", line)
     if error is not None:
         if saved:

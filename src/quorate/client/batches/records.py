@@ -21,7 +21,7 @@ from quorate.api.error_codes import error_named, problem_of
 from quorate.client.formatting.units import age, plural
 from quorate.client.keys.keyring import keyring_of
 from quorate.client.records.draft_origin import PulledImage
-from quorate.client.results.remarks import Remark, describe_remark
+from quorate.client.results.remarks import Remark, describe_first_remark, describe_remark
 from quorate.client.wall_clock import now_ms
 from quorate.files.file_formatting import some
 from quorate.files.private import lack_of_room, make_private_folder
@@ -324,6 +324,9 @@ class Batch:
 
     def read_remarks(self) -> list[tuple[int, str]]:
         """Return the index of the run and the line of each remark."""
+        if self.read_order().checkpoint_exit_code:
+            with self.transaction() as database:
+                return database.execute("SELECT place, note FROM runs JOIN notes ON run = digest").fetchall()
         return self._select_remarks("SELECT place, line FROM runs JOIN remarks ON run = digest")
 
     def _summarize_remarks(self) -> list[str]:
@@ -402,9 +405,15 @@ class Batch:
 
     def read_segment_notes(self) -> dict[str, str]:
         """Return the first note of each cause, oldest first. Later segments change none, so they can be shown early."""
-        query = "SELECT MIN(rowid), cause, note FROM notes GROUP BY cause ORDER BY 1"
+        query = "SELECT MIN(rowid), run, cause, note FROM notes GROUP BY cause ORDER BY 1"
+        notes = {}
         with self.transaction() as database:
-            return {cause: note for _, cause, note in database.execute(query)}
+            has_many = _has_table(database, "runs") and database.execute("SELECT 1 FROM runs WHERE place").fetchone()
+            for _, run, cause, note in database.execute(query).fetchall():
+                notes[cause] = note
+                if has_many and (row := database.execute("SELECT file FROM runs WHERE digest = ?", (run,)).fetchone()):
+                    notes[cause] = describe_first_remark(row[0], note)
+        return notes
 
     def _read_chain_progress(self, order: BatchOrder, activity: Activity, *, is_done: bool) -> ChainProgress | None:
         if not order.checkpoint_exit_code:

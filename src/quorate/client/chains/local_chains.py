@@ -28,7 +28,7 @@ from quorate.client.local.machine_limits import with_machine_limits
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import LargeContent, list_contents
-from quorate.client.results.remarks import Remark
+from quorate.client.results.remarks import Remark, describe_first_remark
 from quorate.client.results.result_files import save_files
 from quorate.client.wall_clock import now_ms
 from quorate.crypto.digests import digest
@@ -178,9 +178,10 @@ class LocalChainRuns(FileRuns):
     def _keep_remarks(self, place: int, remarks: list[Remark]) -> None:
         """Keep none, because `_show_new_notes` has shown those of each segment."""
 
-    def _show_new_notes(self, chain: Chain) -> None:
-        for cause, line in chain.batch.read_segment_notes().items():
+    def _show_new_notes(self, chain: Chain, place: int) -> None:
+        for cause, note in chain.batch.read_segment_notes().items():
             if cause not in self._shown_causes:
+                line = describe_first_remark(self._drafts.files[place].name, note)
                 self._shown_causes.add(cause)
                 self._noted.add(line)
                 self._progress.clear()
@@ -190,7 +191,7 @@ class LocalChainRuns(FileRuns):
         (place,) = started.part.places
 
         def run_segment(draft: Draft) -> RanHere:
-            self._show_new_notes(chain)
+            self._show_new_notes(chain, place)
             return run(draft)
 
         def run_chain(draft: Draft) -> RanHere:
@@ -201,7 +202,7 @@ class LocalChainRuns(FileRuns):
             try:
                 end = run_segments(chain, draft, packages, self._exit_code, run_segment, _require_complete)
             finally:
-                self._show_new_notes(chain)
+                self._show_new_notes(chain, place)
             shown = chain.batch.read_segment_notes().values()
             for line in (*chain.batch.list_chain_notes(), *end.joined.list_notes()):
                 if line not in shown:

@@ -26,7 +26,7 @@ from quorate.client.records.draft_origin import Origin
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import hash_content, list_contents
-from quorate.client.results.remarks import split_off_remarks
+from quorate.client.results.remarks import find_remarks
 from quorate.crypto.digests import KEY_BYTES, digest
 from quorate.execute.containers.task import split_off_image
 from quorate.execute.kinds import kind_of
@@ -151,7 +151,7 @@ def list_date_notes(draft: Draft, following: Draft) -> dict[str, str]:
 
 def list_loss_notes(seen: Element, record: RunRecord, log: bytes, *, is_last: bool) -> dict[str, str]:
     """Return notes, by their cause, on what a segment has not returned. `read_record` gives `record` and `seen`."""
-    notes: dict[str, str] = {remark.kind: str(remark) for remark in split_off_remarks(log)[1]}
+    notes: dict[str, str] = {remark.kind: str(remark) for remark in find_remarks(log)}
     if line := record.describe_temporary_files():
         notes["temporary"] = line
     if seen.ok and not is_last and not notes.keys().isdisjoint(("left_out", "stray", "temporary")):

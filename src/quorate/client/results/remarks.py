@@ -12,22 +12,19 @@ from collections.abc import Mapping, Sequence
 from typing import Literal, NamedTuple
 
 from quorate.files.file_formatting import plural, printable
-from quorate.model.runs.output import INCOMPLETE_REMARK, LIMIT_REMARK, STRAY_REMARK
+from quorate.model.runs.output import STRAY_REMARK
 from quorate.model.runs.workspace import RESERVED_NAMES
 
 TEXT_LENGTH_MAX = 1_000
-RemarkKind = Literal["left_out", "incomplete", "stray", "limit", "figure", "animation", "timing"]
+RemarkKind = Literal["left_out", "stray", "figure", "animation", "timing"]
 
-_OF_FAILURES = ("incomplete", "limit")
 _RESERVED = ", ".join(f"{name}/" for name in RESERVED_NAMES)
-_LEFT_OUT_CURE = f"write a copy instead of a link, and use none of the names {_RESERVED} in the working directory"
+_LEFT_OUT_CURE = f"write a copy instead of a link, and in a container use none of the directories {_RESERVED}"
 _PATTERNS: list[tuple[RemarkKind, bytes, str]] = [
     # The first pattern is not tied to the start of a line, because the program's last line may lack its newline.
     ("left_out", rb"left out of the result: \d+ (?:links|names).*(?:\nleft out: .*)?", _LEFT_OUT_CURE),
     ("left_out", rb"^quorate: symbolic links such as .*", ""),
-    ("incomplete", rb"^%s.*" % re.escape(INCOMPLETE_REMARK), ""),
     ("stray", rb"^%s.*" % re.escape(STRAY_REMARK), ""),
-    ("limit", rb"^%s.*" % re.escape(LIMIT_REMARK.partition(b"%s")[0]), ""),
     ("figure", rb"^quorate: a figure keeps changing.*", ""),
     ("animation", rb"^quorate: of an animation, only.*", ""),
     ("timing", rb"^quorate: the clock of a job does not measure work.*", ""),
@@ -37,8 +34,8 @@ _PATTERNS: list[tuple[RemarkKind, bytes, str]] = [
 class Remark(NamedTuple):
     """A remark of a sandbox. `str` gives the line for the user, which includes the `cure` if the `text` has none.
 
-    The kind `left_out` is about links, pipes and reserved names in the working directory, and `incomplete` names those
-    of them that a vote should have covered. The kind `stray` is about files outside the working directory.
+    The kind `left_out` is about links, pipes and reserved names in the working directory, and `stray` about files
+    outside it. Lines that explain a failure are no remarks; `run_endings.py` makes errors of those.
     """
 
     kind: RemarkKind
@@ -58,22 +55,26 @@ def find_remarks(log: bytes) -> list[Remark]:
     remarks = []
     for kind, pattern, cure in _PATTERNS:
         # The sandbox writes after the program, so a program cannot displace the true remark by imitating it.
-        if last := deque(re.finditer(pattern, log, re.MULTILINE), maxlen=1):
-            text = last[0][0].decode(errors="replace").removeprefix("quorate: ").replace("\nleft out: ", ", namely ")
-            remarks.append(Remark(kind, printable(text[:TEXT_LENGTH_MAX]), cure))
+        for earlier, last in deque(enumerate(re.finditer(pattern, log, re.MULTILINE)), maxlen=1):
+            text = last[0].decode(errors="replace").removeprefix("quorate: ").replace("\nleft out: ", ", namely ")
+            text = printable(text[:TEXT_LENGTH_MAX])
+            if earlier:  # the steps of a project share one log
+                text += f" (and {plural(earlier, 'similar line')} earlier in the log)"
+            remarks.append(Remark(kind, text, cure))
     return remarks
 
 
 def split_off_remarks(log: bytes) -> tuple[bytes, list[Remark]]:
-    """Return the log without its remarks, and those remarks, for a command that prints the logs of many runs.
-
-    A remark that explains why the run has failed stays in the log, because it is true only for that attempt.
-    """
-    remarks = [remark for remark in find_remarks(log) if remark.kind not in _OF_FAILURES]
-    for kind, pattern, _ in _PATTERNS:
-        if kind not in _OF_FAILURES:
-            log = re.sub(pattern + rb"\n?", b"", log, flags=re.MULTILINE)
+    """Return the log without its remarks, and those remarks, for a command that prints the logs of many runs."""
+    remarks = find_remarks(log)
+    for _, pattern, _ in _PATTERNS:
+        log = re.sub(pattern + rb"\n?", b"", log, flags=re.MULTILINE)
     return log, remarks
+
+
+def list_cures(log: bytes) -> list[str]:
+    """Return the notes for a command that has printed this log, and so its remarks without their cures."""
+    return [f"to get what was left out, {remark.cure}" for remark in find_remarks(log) if remark.cure]
 
 
 def summarize_remarks(runs: Mapping[str, Sequence[Remark]]) -> list[str]:
@@ -90,6 +91,11 @@ def describe_remark(first_run: str, runs: int, line: str) -> str:
     """Return the note for a remark on the run `first_run`, if that many `runs` have a remark of its kind."""
     others = f", and similarly for {plural(runs - 1, 'other run')}" if runs > 1 else ""
     return printable(f"for {first_run}{others}: {line}")
+
+
+def describe_first_remark(run: str, line: str) -> str:
+    """Return the note for a remark on one of several chains. It is shown at once, before the others can be counted."""
+    return printable(f"first for {run}: {line}")
 
 
 def describe_job_remarks(logs: Sequence[bytes]) -> tuple[list[str], str]:
