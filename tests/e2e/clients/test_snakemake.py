@@ -119,6 +119,8 @@ def test_a_workflow_runs_with_a_vote_and_a_receipt_for_each_step(net: Network, f
     assert printed.count("3 of 3 agree") == 3
     assert "does not declare 'side'" in printed
     assert "UNCHECKED" not in printed
+    assert printed.count("no wrong result is accepted") == 1
+    assert printed.index("no wrong result is accepted") < printed.index("Execute 1 jobs")
     assert printed.index("providers of each job can read") < printed.index("Execute 1 jobs")
     (first,) = [view for view in flow.list_jobs() if view.name == "sort"]
     assert (first.memory_bytes_max, first.run_ms_max) == (300 * 2**20, 300_000)

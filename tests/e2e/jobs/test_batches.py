@@ -77,6 +77,18 @@ def count_jobs(client, name: str) -> int:
     return sum(view.has_result for view in client.list(1000, text=name))
 
 
+def test_a_quote_counts_the_wrong_results_and_says_if_there_can_be_none(typed):
+    write({f"in/{number}.txt": "text" for number in range(40)})
+    line = "--replication 3 --each 'in/*.txt' show.wat"
+    counts = typed(f"quote --json --colluders 50% {line}")["batch"]
+    assert 20 <= counts["wrong_runs"] < counts["thin_wrong_runs"] == 40  # two of four hold half of all panels of three
+    shown = " ".join(typed(f"quote --colluders 50% {line}").split())
+    assert f"on average {counts['wrong_runs']:g} of 40 results are wrong" in shown
+    assert "absent or left out, 40 are" in shown
+    assert "--replication 3 --threshold 3 lowers these odds" in shown
+    assert "if 1 of the 4 operators collude, no wrong result is accepted" in " ".join(typed(f"quote {line}").split())
+
+
 def test_a_batch_saves_its_results_and_the_same_command_runs_only_what_is_missing(typed, client):
     write({f"in/{number}.txt": f"number {number}" for number in range(6)} | {"in/bad.txt": "!"})
     quoted = typed("quote --json --each 'in/*.txt' show.wat")["batch"]

@@ -154,7 +154,7 @@ def test_the_errors_of_a_voted_chain_name_the_likely_cause(typed):
 def test_a_chain_that_loses_its_state_warns_once_before_it_ends(typed, place, save, name):
     require_containers()
     Path("tool.tar").write_bytes(busybox_image())
-    script = f"echo . >> steps; {save}; [ $(wc -l < steps) = 3 ] || exit 85; echo the end >&2"
+    script = f"echo . >> steps; {save}; [ $(busybox wc -l < steps) = 3 ] || exit 85; echo the end >&2"
     shown = typed(f"run {place} --checkpoint-exit-code 85 --out out --container tool.tar -- sh -c '{script}'").err
     assert (shown.count("left out"), shown.count(f"namely {name};"), shown.count(LOST_STATE)) == (1, 1, 1)
     assert shown.index(LOST_STATE) < shown.index("the end")
@@ -169,7 +169,7 @@ def test_among_several_chains_the_one_that_loses_its_state_is_named(typed, place
     require_containers()
     Path("tool.tar").write_bytes(busybox_image())
     write({"in/a.txt": "true", "in/b.txt": "ln -sf steps newest"})
-    script = "echo . >> steps; sh $1; [ $(wc -l < steps) = 2 ] || exit 85"
+    script = "echo . >> steps; sh $1; [ $(busybox wc -l < steps) = 2 ] || exit 85"
     line = f"run {place} --checkpoint-exit-code 85 --each 'in/*.txt' --container tool.tar -- sh -c '{script}' sh {{}}"
     assert typed(line).err.count(f"first for in/b.txt: {LOST_STATE}") == 1
     if place != "--here":
@@ -189,7 +189,8 @@ def test_a_script_is_warned_of_a_checkpoint_in_tmp_but_not_of_one_that_its_last_
 def test_the_last_segment_may_delete_a_voted_restart_file(typed, client, place):
     require_containers()
     Path("tool.tar").write_bytes(busybox_image())
-    script = "[ -e restart ] || {{ echo 6 > restart; exit 85; }}; echo $((7 * $(cat restart))) > sum; rm restart; {}"
+    script = "[ -e restart ] || {{ echo 6 > restart; exit 85; }}; "
+    script += "echo $((7 * $(cat restart))) > sum; busybox rm restart; {}"
     line = f"run {place} --checkpoint-exit-code 85 --out out --container tool.tar --vote-on restart --vote-on"
     done = typed(f"{line} sum -- sh -c '{script.format('')}'")
     assert (Path("out/sum").read_text(), Path("out/restart").exists()) == ("42\n", False)
@@ -199,6 +200,8 @@ def test_the_last_segment_may_delete_a_voted_restart_file(typed, client, place):
         report = verify_chain("receipt.json", network_id=client.parties.network.hex())
         assert (report.outcome, report.finished, "deletes its restart file" in report.line) == ("valid", True, True)
     assert "matches 'total';" in typed(f"{line} total -- sh -c '{script.format('')}'", errors.JobFailed).err
+    alone = line.removesuffix(" --vote-on")
+    assert "matches 'restart';" in typed(f"{alone} -- sh -c '{script.format('')}'", errors.JobFailed).err
     linked = typed(f"{line} sum -- sh -c '{script.format('ln -s sum restart')}'", errors.JobFailed)
     assert "a pattern names a link" in linked.err
 

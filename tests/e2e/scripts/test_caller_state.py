@@ -161,6 +161,7 @@ FILES = {
 }
 CHANGES = {
     "rebound": ("shop.FEE = 4", "shop.bill(10)", 40),
+    "in a comprehension": ("[row.update(n=30) for row in shop.ROWS]", "shop.ROWS[0]['n']", 30),
     "computed": ("shop.SCALE = 5", "shop.SCALE", 5),
     "through a function": ("shop.configure(SCALE=6)", "shop.SCALE", 6),
     "dict": ("shop.PRICES['tea'] = 9", "shop.PRICES['round'](shop.PRICES['tea'])", 9),

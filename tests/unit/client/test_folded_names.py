@@ -10,16 +10,20 @@ import subprocess
 import unicodedata
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from tests.support.commands import quorate
 from tests.support.programs.runtimes import runtimes_visible
 
 from quorate.cli.jobs.run_summary import files_parts
+from quorate.client.each.file_drafts import describe_files
+from quorate.client.each.file_results import open_results
 from quorate.client.results.large_files import FolderSource, LargeContent
 from quorate.client.results.result_files import SavedFile, save_files
 from quorate.client.results.unchecked import Unchecked
 from quorate.client.results.unchecked_saving import keep_unchecked
+from quorate.errors import InvalidField
 from quorate.files import disk_names
 from quorate.model.runs.large_files import LargeFile
 
@@ -60,6 +64,16 @@ def read_places(saved: list[SavedFile]) -> dict[str, str]:
     """Return the place of each file, after checking that it holds that file's own content."""
     assert [file.place.read_text() for file in saved] == [file.path for file in saved]
     return {file.path: str(file.place) for file in saved}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("inputs", [["in/A.txt", "in/a.txt"], ["North/x.txt", "north/x.txt"]])
+def test_inputs_whose_results_would_share_a_directory_are_refused(
+    disk: None, inputs: list[str], tmp_path: Path
+) -> None:
+    drafts = SimpleNamespace(files=describe_files(inputs), names=inputs)
+    with pytest.raises(InvalidField, match=f"cannot tell the path of {inputs[1]}"), open_results(drafts, None):
+        pass
 
 
 def test_other_disks_keep_every_name(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

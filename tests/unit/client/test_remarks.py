@@ -20,7 +20,7 @@ LINK = LEFT_OUT % 1
 @pytest.mark.parametrize(
     ("line", "kind", "words"),
     [
-        (LINK, "left_out", "1 links, pipes, or names that a result cannot have; write a copy instead of a link"),
+        (LINK, "left_out", "a result cannot have (run --here names them); write a copy instead of a link"),
         (LINK + b"left out: best.pt\n", "left_out", "cannot have, namely best.pt; write a copy"),
         (b"quorate: symbolic links such as 'best' do not come back; write a copy instead\n", "left_out", "'best'"),
         (STRAY_REMARK + b"'/srv/table.csv'\n", "stray", "'/srv/table.csv'"),

@@ -13,7 +13,10 @@ from quorate.verify.patient_odds import REDRAWS_MAX
 SEGMENTS_QUOTED = 100
 SEGMENTS_SHORT = 10
 ODDS_UNKNOWN = "colluders can win much more often in many jobs, and your node needs release 0.7.1 to say how often"
-SEGMENTS_ADD_UP = "the price is for one segment, and one wrong segment would make all later ones wrong"
+SEGMENTS_ADD_UP = (
+    "the price and the risk are for one job; a segment that is blocked gets a new job with a new draw, and one wrong "
+    "segment would make all later ones wrong"
+)
 THIN = "with a third of the operators absent or left out"
 SAFER_VOTE = "--replication 3 --threshold 3 lowers these odds, but each job then waits for all of its members"
 
@@ -98,7 +101,7 @@ def _describe_without_count(risk: Risk) -> str | None:
 
 
 def describe_too_few(risk: Risk) -> str:
-    return f"{risk.colluders} of the {risk.operators} operators cannot get a wrong result accepted"
+    return f"{_describe_colluders(risk)}, no wrong result is accepted"
 
 
 def describe_batch_odds(risk: Risk, runs: int | None) -> str:

@@ -80,7 +80,8 @@ class JoinedRun(NamedTuple):
         if self.removed:
             notes.append(f"the program removed {some(self.removed)}, in its jobs only; your own files are not deleted")
         if self.element.ok and self.element.unmatched:
-            notes.append(f"the result has no file for --vote-on {some(self.element.unmatched)}: the program removed it")
+            patterns = some(self.element.unmatched)
+            notes.append(f"the result has no file for --vote-on {patterns}: the program removed it, or made it a link")
         return notes
 
 
@@ -163,8 +164,11 @@ def accept_removed_state(chain: Chain, element: Element, log: bytes) -> Element:
     """Return the segment as a success if its only fault is that it has deleted voted files of earlier segments.
 
     Providers see one segment only, so they vote for `no_match` if a program cleans up its restart file at its end.
+    Another voted file must remain, or nothing of the result would be checked.
     """
-    if element.status != NO_MATCH or element.exit_code:
+    if element.status != NO_MATCH or element.exit_code or not element.files:
+        return element
+    if element.unchecked and element.unchecked.is_missing:  # the log is needed below
         return element
     patterns = VotePatterns(element.unmatched)
     # A pattern is also unmatched if it names a link, which is a lost result. Unless the pattern matches a returned file

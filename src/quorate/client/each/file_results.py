@@ -21,8 +21,9 @@ from quorate.client.results.unchecked_saving import keep_unchecked
 from quorate.crypto.digests import blob_digest
 from quorate.errors import DiskFull, InvalidField, QuorateError, ReplaceFix, WorldError
 from quorate.execute.native.array_elements import PRINTED_FILE, move_path
+from quorate.files.disk_names import DiskNames
 from quorate.files.file_formatting import printable, some
-from quorate.files.private import ProcessLock, make_private_folder
+from quorate.files.private import ProcessLock, make_private_folder, world_error
 from quorate.files.user_cache import cache_folder
 from quorate.model.runs.segments import list_folders_above
 from quorate.model.runs.step_array import ELEMENTS_FOLDER
@@ -151,6 +152,7 @@ class FileResults:
 def open_results(drafts: NamedRuns, out: Path | None) -> Iterator[FileResults]:
     """Yield the results in `out`, which no other command can change meanwhile. Raises WorldError."""
     results = (out or Path()) / ELEMENTS_FOLDER
+    _require_separate_folders(drafts.files, out or Path())
     path = cache_folder() / "each" / blob_digest(os.fsencode(os.path.realpath(results))).hex()
     make_private_folder(path.parent)
     try:
@@ -164,6 +166,19 @@ def open_results(drafts: NamedRuns, out: Path | None) -> Iterator[FileResults]:
             yield FileResults(drafts, out, journal)
     finally:
         lock.release()
+
+
+def _require_separate_folders(files: Sequence[EachFile], out: Path) -> None:
+    """Raise InvalidField if the disk would take the directories of two runs for one. Raises WorldError."""
+    names = DiskNames(out)
+    inputs = {folder: file.name for file in files for folder in (*list_folders_above(file.folder), file.folder)}
+    try:
+        merged = [name for folder, name in inputs.items() if not names.reserve(folder)]
+    except OSError as error:
+        raise world_error(error, out, "writing") from None
+    if merged:
+        message = f"the results' disk cannot tell the path of {printable(merged[0])} from that of another input"
+        raise InvalidField(message, field="each", fix="rename it, or pass --out with a disk that distinguishes case")
 
 
 def list_other_results(results: Path, own: Iterable[str]) -> list[str]:

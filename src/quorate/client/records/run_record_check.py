@@ -67,7 +67,7 @@ class RunRecord:
 
     def __init__(self, origin: Origin | None, parts: Sequence[Element], *, is_one_of_many: bool = False) -> None:
         self._origin = origin
-        self._is_one_of_many = is_one_of_many or bool(origin and origin.chain)
+        self._is_one_of_many = is_one_of_many
         self._parts = parts
         self._texts = dict[str, dict[str, None]]()
         self._sent = set(origin.sent) if origin else set()
@@ -217,7 +217,10 @@ class RunRecord:
 
     def _describe_acceptance(self) -> str:
         """Return how to accept an incomplete run. `result` would accept one job, and continue no chain or batch."""
-        return f"accept the result as it is: {'add' if self._is_one_of_many else 'quorate result'} --skip-missing"
+        if self._is_one_of_many:
+            return "run it without them: add --skip-missing"
+        is_segment = self._origin and self._origin.chain
+        return f"accept the result as it is: {'add' if is_segment else 'quorate result'} --skip-missing"
 
     def notes(self, *, in_python: bool = False) -> list[str]:
         """Return the notes that the user should see with an accepted result."""

@@ -58,6 +58,8 @@ def find_remarks(log: bytes) -> list[Remark]:
         for earlier, last in deque(enumerate(re.finditer(pattern, log, re.MULTILINE)), maxlen=1):
             text = last[0].decode(errors="replace").removeprefix("quorate: ").replace("\nleft out: ", ", namely ")
             text = printable(text[:TEXT_LENGTH_MAX])
+            if cure and ", namely " not in text:  # a log that is voted on has no names
+                text += " (run --here names them)"
             if earlier:  # the steps of a project share one log
                 text += f" (and {plural(earlier, 'similar line')} earlier in the log)"
             remarks.append(Remark(kind, text, cure))

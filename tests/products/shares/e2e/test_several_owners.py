@@ -76,7 +76,9 @@ def test_two_clinics_regress_and_no_wire_or_file_has_their_rows(ask: Ask, networ
     assert "COULD THEN READ 122 BITS" in ask("shares join study.proposal labs.csv --yes --wait 0", there)
     assert "Only the proposer (clinic-a" in ask("shares gather study.proposal --quote")
     assert "clinic-b" in ask("shares gather study.proposal patients.csv --wait 0", code=216)
-    job = ask("shares join study.proposal --json", there)["job"]
+    joined = ask("shares join study.proposal --json", there)
+    job = joined["job"]
+    assert f"At most {joined['opened_bits']} bits" in joined["reading"]["opens"]
     ask("shares withdraw study.proposal", there, 217)
     found = ask("shares gather study.proposal --json")
     patients, labs = rows_of("patients.csv"), rows_of("labs.csv")

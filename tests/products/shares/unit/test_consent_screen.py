@@ -16,6 +16,7 @@ from quorate.model.job_parts.mpc_plan import PlanInput
 from quorate.model.proposal_files import ProposedColumn
 from quorate.model.shares.study_outline import OutlineStep, StudyOutline
 from quorate.mpc.plans.arrays import constant_of
+from quorate.products.shares.cli import owners as owner_commands
 from quorate.products.shares.client.studies.expansion import expand
 from quorate.products.shares.client.studies.operations import OwnedColumn
 
@@ -79,11 +80,12 @@ def score(weight, staff):
         (1, lambda a, b: score(a["w"].values, b), ("a",)),
         (8, lambda a, b: score(a["w"].sum(), b), ("a",)),
         (8, lambda a, b: (b["age"] > a["w"].max()).sum(), ("a",)),
+        (8, lambda a, b: (b["age"].values[:, None] > a["w"].values[None, :]).sum(), ("a",)),
         (8, lambda a, b: a["w"].sum() * b["age"].sum(), ()),
         (8, lambda a, b: (a["w"].sum(), (b["age"] == b["age"].max()).sum()), ()),
         (8, lambda a, b: (a["w"] * b["age"].sum()).sum(), ()),
     ],
-    ids=["one row", "a sum", "a limit", "after the sum", "an own summary", "the proposer's rows"],
+    ids=["one row", "a sum", "a limit", "pairs", "after the sum", "an own summary", "the proposer's rows"],
 )
 def test_an_owner_is_warned_if_parameters_of_another_meet_its_rows(tmp_path, rows, study, owners):
     reading = read(tmp_path, study, [qs.expect(rows, {"w": (-2, 2)}, places={"w": 2}), STAFF])
@@ -145,6 +147,17 @@ def test_levels_times_and_weights_are_shown_whole(tmp_path):
     names = {text: name for name, text in lines.items() if name.startswith("list")}
     assert all(names[str(numbers)] in results for numbers in (levels, times, weights))
     assert "..." not in results
+
+
+@pytest.mark.parametrize(("numbers", "warnings"), [(2, 1), (3_000, 2)])
+def test_a_long_list_cannot_push_the_warning_off_the_screen(tmp_path, capsys, numbers, warnings):
+    def study(a, b):
+        return np.maximum(a["age"].sum() + b["age"].sum(), np.arange(numbers) * 7).sum()
+
+    owner_commands._show(read(tmp_path, study, [STAFF, STAFF]))
+    screen = capsys.readouterr().out
+    assert screen.count("A DETERMINED PROPOSER") == warnings
+    assert len(screen.rpartition("A DETERMINED PROPOSER")[2]) < 2 * owner_commands.SCREEN_CHARACTERS
 
 
 def test_all_sums_of_a_study_are_listed(tmp_path):

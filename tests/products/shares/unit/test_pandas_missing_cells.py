@@ -157,6 +157,16 @@ def test_random_expressions_give_the_value_of_pandas():
         "t[t.site != 'a'].site.value_counts()",
         "cut(t.age, [-9, -5, 3, 50, 900], labels=list('wxyz')).value_counts(normalize=True)",
         "t[t.age > 4].value_counts(['grade', 'site'])",
+        "(t.visits > 1).values.sum()",
+        "(t.visits > 1).values.mean()",
+        "(t.site == 0).sum() + t.age.sum()",
+        "(t.site != 1).sum() + t.age.sum()",
+        "t.site.isin(['b', 0, False]).sum()",
+        "t.site.map({'a': 1, 'b': 0, True: 1, False: 5}).sum()",
+        "(cut(t.age, [-9, 1, 900], labels=[1, 0]) != 1).sum()",
+        "(cut(t.age, [-9, 1, 900], labels=[True, False]) == True).sum()",
+        "(cut(t.age, [-9, 1, 3, 900], labels=['1', '2a', '3+']) != '2a').sum()",
+        "(cut(t.age, [-9, 1, 3, 900], labels=['1', '2a', '3+']) == 1).sum() + t.age.sum()",
     ],
 )
 def test_each_rule_of_pandas_for_missing_cells_and_types_is_followed(text):
@@ -191,6 +201,12 @@ def test_a_parquet_file_keeps_its_nullable_types(tmp_path, dtype, rows):
     pd.DataFrame({"n": pd.Series([2, None, 5, None], dtype=dtype)}).to_parquet(path := tmp_path / "visits.parquet")
     program = qs.program(lambda t: t[t.n != 2].shape[0], style="pandas")
     assert program.preview(qs.table(path)) == program.__wrapped__(pd.read_parquet(path)) == rows
+
+
+@pytest.mark.parametrize(("compare", "count"), [(np.not_equal, 1), (np.greater_equal, 3), (np.less_equal, 4)])
+def test_an_array_compares_numeric_labels_once(compare, count):
+    table = qs.table({"stage": ["1", "2", "2", "2"]}, categories={"stage": ["1", "2"]})
+    assert qs.program(lambda t: compare(t["stage"], "2").sum()).preview(table) == count
 
 
 def test_a_study_combines_conditions_after_a_left_merge():

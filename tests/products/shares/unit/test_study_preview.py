@@ -116,6 +116,15 @@ def test_a_preview_warns_if_the_key_would_match_other_rows(capsys):
     assert "sort each table by years" in capsys.readouterr().err
 
 
+@pytest.mark.parametrize(("dtype", "mean", "is_warned"), [("Int64", 1.0, True), ("float64", 0.5, False)])
+def test_a_preview_warns_if_a_study_would_ignore_a_nullable_type(capsys, dtype, mean, is_warned):
+    expected = qs.expect(20, {"visits": (0, 9)}, missing=["visits"])
+    study = qs.program(lambda a=expected, b=expected: (qs.concat([a, b])["visits"] > 1).mean(), style="pandas")
+    table = pd.DataFrame({"visits": pd.Series([3, None] * 10, dtype=dtype)})
+    assert study.preview(table, table.copy()) == mean
+    assert ("a missing cell as NaN" in capsys.readouterr().err) == is_warned
+
+
 def test_json_lists_the_results_with_their_rule(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("QUORATE_HOME", str(tmp_path / "home"))

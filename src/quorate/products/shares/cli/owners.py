@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from quorate.products.shares.client.studies.study_tracing import Proposed
 
 AVERAGE = "average"
+SCREEN_CHARACTERS = 3_000
 READ = (errors.BadProposal, errors.RevealingPlan, errors.MissingExtra)  # errors that each command's help lists
 TABLE = (errors.BadTable, errors.OwnerShape, errors.OwnerRange, errors.RowsNotAligned, errors.OwnerWithdrew)
 ProposalFolder = Annotated[Path, Parameter(help="The directory that `quorate shares propose` created.")]
@@ -137,6 +138,10 @@ def _field(name: str, text: str) -> None:
 def _show(reading: ProposalReading) -> None:
     for name, text in reading.lines.items():
         _field(name, text)
+    if len(str(reading)) > SCREEN_CHARACTERS:  # The proposer chooses the length, and could push the warning away.
+        for name in ("warning", "opens"):
+            if name in reading.lines:
+                _field(name, reading.lines[name])
 
 
 @Parameter(name="*")

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import pairwise
+from numbers import Number
 from typing import Any
 
 import numpy as np
@@ -67,7 +68,7 @@ def combine(name: str, *operands: Any) -> SecretSeries:
     if presence is not None and is_special:
         raise NotOnShares(f"{name} treats missing cells specially here", fix="use dropna or fillna first")
     is_boolean = name in _KEEP_BOOLEANS and all(map(_is_boolean, operands))
-    given = [_read_operand(x, name) for x in operands]
+    given = _read_operands(name, operands)
     if is_boolean and name in ("add", "invert"):  # A table's column of booleans is read as integers.
         given = [x.astype(bool) if isinstance(x, Secret) else x for x in given]
     elif name in ("add", "multiply") and not is_boolean:
@@ -128,6 +129,15 @@ def _combine_with_na(name: str, operands: Sequence[Any], has_both: Secret) -> tu
 def _has_exponent_0(operands: Sequence[Any]) -> bool:
     """Return whether a power has the exponent 0, with which even a missing cell gives 1."""
     return bool(np.isscalar(operands[1]) and operands[1] == 0)
+
+
+def _read_operands(name: str, operands: Sequence[Any]) -> list[Any]:
+    """Return the operands for numpy. A number that is compared with categories means a label, and never a position."""
+    if name in ("equal", "not_equal"):
+        for column, value in (operands, operands[::-1]):
+            if isinstance(column, SecretSeries) and column.cells.categories and isinstance(value, Number | np.bool_):
+                return [Secret(column.tracing, column.cells.values.value, True), column.cells.find_code(value)]
+    return [_read_operand(x, name) for x in operands]
 
 
 def _read_operand(x: Any, name: str) -> Any:
@@ -229,7 +239,9 @@ class SecretSeries(WithoutRows):
         return (self.size,)
 
     @property
-    def values(self) -> Secret:
+    def values(self) -> Secret | SecretSeries:
+        if self.cells.type.is_nullable and self.cells.is_boolean and self.cells.presence is not None:
+            return self  # pandas gives an array of its own, whose summaries skip missing cells too
         return self.as_array()
 
     def as_array(self) -> Secret:
@@ -314,6 +326,12 @@ class SecretSeries(WithoutRows):
         """Return where the column has the value. That is False in a missing cell, whatever the column's type."""
         return combine("equal", SecretSeries(self.cells._replace(type=PandasType()), self.rows, self.name), value)
 
+    def _keep_possible(self, values: Iterable[Any]) -> list[Any]:
+        """Leave out numbers that are no label. In a study, a condition that no row can meet suppresses the result."""
+        if not self.cells.categories:
+            return list(values)
+        return [value for value in values if isinstance(value, str) or self.cells.find_code(value) >= 0]
+
     def copy(self) -> SecretSeries:
         return self.rename(self.name)
 
@@ -323,10 +341,10 @@ class SecretSeries(WithoutRows):
     @checks_options
     def astype(self, dtype: Any) -> SecretSeries:
         is_float = dtype in (float, "float", "float64")
-        if not is_float and self._may_have_gaps():
-            raise NotOnShares("a column with missing cells can become only float", fix="use dropna or fillna first")
         if dtype not in (int, float, bool, "int", "int64", "float", "float64", "bool"):
             raise unavailable(f"the type {dtype}")
+        if not is_float and self._may_have_gaps():
+            raise NotOnShares("a column with missing cells can become only float", fix="use dropna or fillna first")
         presence = self.cells.presence if is_float else None
         return self._with(require_numbers(self.cells, self.name).astype(dtype), presence)
 
@@ -347,7 +365,8 @@ class SecretSeries(WithoutRows):
         return combine("bitwise_and", is_above, is_below)
 
     def isin(self, values: Sequence[Any]) -> SecretSeries:
-        found = [self._equals(value) for value in values]
+        values = list(values)
+        found = [self._equals(value) for value in self._keep_possible(values) or values]
         if not found:
             raise NotOnShares("isin needs at least one value", fix="list the values")
         while found[1:]:
@@ -393,7 +412,7 @@ class SecretSeries(WithoutRows):
         if hasattr(numbers, "__missing__") and getattr(numbers, "default_factory", True) is not None:
             return self._map_with_default(numbers)
         # A term that is always 0 would count as a condition that no row meets, and suppress every result.
-        terms = {value: number for value, number in numbers.items() if number != 0} or numbers
+        terms = {value: numbers[value] for value in self._keep_possible(numbers) if numbers[value] != 0} or numbers
         values = [self._equals(value).cells.values * number for value, number in terms.items()]
         covers_all = bool(self.cells.categories) and numbers.keys() >= set(self.cells.categories)
         presence = self.cells.presence if covers_all else self.isin(list(numbers)).cells.values

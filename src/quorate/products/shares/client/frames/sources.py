@@ -92,6 +92,14 @@ class Cells(NamedTuple):
             return self.type.truth == "bool"
         return bool(self.values.dtype == bool)
 
+    def find_code(self, number: Any) -> int:
+        """Return the index of the category that equals a number, or -1. Labels that were declared or saved as text
+        count as numbers only if all of them are, because pandas would then have read numbers."""
+        labels = self.categories
+        with contextlib.suppress(TypeError, ValueError):
+            labels = tuple(map(float, labels))
+        return labels.index(number) if number in labels else -1
+
 
 class LazyColumn(NamedTuple):
     """Reads a column on demand. `read_key` gives it as the key of a join, and exists only for an unchanged column."""

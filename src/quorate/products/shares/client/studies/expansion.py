@@ -189,17 +189,18 @@ class _Expander:
         guards = self._suppression.guard(step, [Guarded(*one[:3]) for one in given], results, found[-1])
         operands = [Described(one.x.gate, one.layout, one.formula, one.x.at) for one in given]
         texts = self.glossary.describe(step, operands, scaled)
-        self._note_parameters(given)
+        self._note_parameters(given, is_pairwise=len(found[0].row_axes) > 1)
         owners = frozenset[str]().union(*(one.owners for one in given))
         for each in zip(results, found, guards, texts, strict=True):
             self.values.append(_Value(*each, owners, name in MODELS))
 
-    def _note_parameters(self, given: Sequence[_Value]) -> None:
+    def _note_parameters(self, given: Sequence[_Value], *, is_pairwise: bool) -> None:
         """Record whose secret numbers a step combines with whose rows.
 
-        A summary counts like a table of one row, because an owner can steer the mean of its rows to any parameter.
+        A summary counts like a table of one row, because an owner can steer the mean of its rows to any parameter. So
+        do rows that are paired with each row of another table.
         """
-        suppliers = {owner for one in given if not one.layout.row_axes for owner in one.owners}
+        suppliers = {owner for one in given if is_pairwise or not one.layout.row_axes for owner in one.owners}
         for one in given:
             for owner in one.owners:
                 if self._tables[owner] in one.layout.unsummed:

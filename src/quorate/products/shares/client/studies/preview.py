@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import inspect
 import math
+import operator
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
@@ -18,8 +19,10 @@ from quorate.errors import BadTable, InvalidField, QuorateError
 from quorate.model.job_parts.mpc_plan import PlanInput
 from quorate.model.proposal_files import ColumnRole, ProposedColumn
 from quorate.model.shares.study_outline import MIN_ROWS, StudyOutline
+from quorate.mpc.plans.checker import check
+from quorate.mpc.plans.reference import evaluate
 from quorate.products.shares.client.frames.frame import choose_tracing, open_frame
-from quorate.products.shares.client.frames.sources import TableSource
+from quorate.products.shares.client.frames.sources import PandasType, TableSource
 from quorate.products.shares.client.sessions.postprocessing import finished
 from quorate.products.shares.client.studies.expansion import compute_outputs, find_hidden
 from quorate.products.shares.client.studies.operations import OwnedColumn
@@ -60,11 +63,12 @@ def report_suppressed(
     for name, value in call.arguments.items():
         call.arguments[name] = read_argument(value, name, choose_tracing(options))
     try:
-        study = (
-            _trace_declared(function, options, call.arguments)
-            if is_declared
-            else _trace_undeclared(function, options, call)
-        )
+        if is_declared:
+            study = _trace_declared(function, options, call.arguments)
+            if study and options.get("style") == "pandas":
+                _warn_of_types(function, options, call)
+        else:
+            study = _trace_undeclared(function, options, call)
         found = [*_apply_rules(study)] if study else []
     except Exception as error:  # The user's function ran again, with other ranges. Its preview is valid all the same.
         if not isinstance(error, QuorateError):
@@ -103,6 +107,29 @@ def _trace_declared(
             arrays.append(_read_as_declared(tables[name], columns[-1]))
         next(inputs)  # The last input of an owner only marks that it takes part.
     return _TracedStudy(proposed.outline, proposed.finish, columns, arrays)
+
+
+class _UntypedSource(TableSource):
+    """A table as a study has it: booleans are the numbers 0 and 1, and each missing cell is NaN."""
+
+    def find_type(self, name: str) -> PandasType:
+        return PandasType(is_categorical=super().find_type(name).is_categorical)
+
+
+def _warn_of_types(function: Callable[..., Any], options: Mapping[str, Any], call: inspect.BoundArguments) -> None:
+    """Warn if the previewed value rests on boolean or nullable types, which `expect` cannot declare."""
+    sources = {id(table): _UntypedSource(table) for table in tables_in(call.arguments)}
+    typed = choose_tracing(options)
+    untyped = typed._replace(open_frame=lambda value: open_frame(sources.get(id(value), value)))
+    first, second = (trace(function, call.args, call.kwargs, tracing) for tracing in (typed, untyped))
+    if first.plan == second.plan:
+        return
+    outputs = ([x.tolist() for x in map(np.asarray, evaluate(check(one.plan), one.arrays))] for one in (first, second))
+    if operator.ne(*outputs):
+        print_warning(
+            "a study reads booleans as the numbers 0 and 1, and a missing cell as NaN, so its values may not be those "
+            "of this preview; convert boolean and nullable columns with astype(float) to see them"
+        )
 
 
 def _list_keys(table: DataTable, key: str) -> tuple[str, ...]:

@@ -455,7 +455,9 @@ def _find_by_sorting(name: str, arguments: tuple[Any, ...], keywords: dict[str, 
 
 def _prepare(name: str, arguments: tuple[Any, ...], keywords: dict[str, Any]) -> tuple[Any, ...]:
     if name in ("equal", "not_equal", "less", "less_equal", "greater", "greater_equal"):
-        return _to_codes(*arguments), _to_codes(*reversed(arguments))
+        operands = _to_codes(*arguments), _to_codes(*reversed(arguments))
+        # Without its categories, a comparison that is composed of another does not take the codes for labels again.
+        return tuple(_without_categories(x) for x in operands)
     if name == "concatenate":
         return [_stacked(x) for x in arguments[0]], *arguments[1:]
     if name == "astype":
@@ -466,6 +468,10 @@ def _prepare(name: str, arguments: tuple[Any, ...], keywords: dict[str, Any]) ->
     if name == "power" and np.ndim(arguments[1]) == 0 and isinstance(arguments[1], int) and arguments[1] < 0:
         return arguments[0] * 1.0, arguments[1]
     return arguments
+
+
+def _without_categories(x: Any) -> Any:
+    return Secret(x.tracing, x.value, x.raw) if isinstance(x, Secret) and x.categories else x
 
 
 def _to_codes(labels: Any, other: Any) -> Any:
