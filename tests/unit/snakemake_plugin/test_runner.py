@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from types import SimpleNamespace
@@ -56,6 +57,18 @@ def quick_polls(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(runner, "POLL_S", 0.001)
     monkeypatch.setattr(runner, "SHORTAGE_POLL_S", 0.001)
+
+
+@pytest.mark.parametrize("accepts", [False, True])
+def test_the_option_for_a_smaller_pool_reaches_the_pool(accepts: bool) -> None:
+    offers = [SimpleNamespace(operator=name) for name in "abcdefghi"]
+    online = [SimpleNamespace(node=name, operator=name, state="ready", slots=1, protocol=0) for name in "abcd"]
+    compute = SimpleNamespace(providers=lambda: SimpleNamespace(providers=online))
+    pool = runner.Runner(compute, ExecutorSettings(accept_smaller_pool=accepts), print).pool
+    pool.observe_first_quote(SimpleNamespace(offers=offers, risk=None))
+    thin = SimpleNamespace(offers=offers[:4], risk=None, replicas=4, removed=(), error="")
+    with contextlib.nullcontext() if accepts else pytest.raises(runner.ThinPoolError):
+        pool.require_quoted_odds(thin)
 
 
 def make_step(output: str = "out") -> Step:

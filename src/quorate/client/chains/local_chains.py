@@ -171,6 +171,7 @@ class LocalChainRuns(FileRuns):
     ) -> None:
         super().__init__(drafts, results, missing, show, is_forced=is_forced)
         self._exit_code = exit_code
+        self._files = drafts.files
         self._packages = drafts.packages
         self._allows_arrays = False
         self._shown_causes: set[str] = set()
@@ -181,7 +182,7 @@ class LocalChainRuns(FileRuns):
     def _show_new_notes(self, chain: Chain, place: int) -> None:
         for cause, note in chain.batch.read_segment_notes().items():
             if cause not in self._shown_causes:
-                line = describe_first_remark(self._drafts.files[place].name, note)
+                line = describe_first_remark(self._files[place].name, note)
                 self._shown_causes.add(cause)
                 self._noted.add(line)
                 self._progress.clear()

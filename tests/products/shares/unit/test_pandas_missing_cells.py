@@ -130,7 +130,7 @@ def test_random_expressions_give_the_value_of_pandas():
     verdicts = {text: compare(text, tables) for text in texts}
     assert [text for text, verdict in verdicts.items() if verdict == "differs"] == []
     counts = Counter(verdicts.values())
-    assert counts["same"] > 10 * counts["refused"]
+    assert counts["same"] > 4 * counts["refused"]  # about one in twelve has a mask with NaN, which is refused
 
 
 @pytest.mark.parametrize(
@@ -173,17 +173,29 @@ def test_each_rule_of_pandas_for_missing_cells_and_types_is_followed(text):
     assert compare(text, draw_tables()) == "same"
 
 
-@pytest.mark.parametrize("text", ["np.where(t.visits > 1, 1, 0).sum()", "(t.visits > 1).astype(int).sum()"])
-def test_a_missing_condition_is_refused_where_pandas_refuses_it(text):
-    tables = draw_tables()
-    assert compare(text, tables) == "invalid"
+@pytest.mark.parametrize(
+    ("function", "count"),
+    [
+        (lambda t: np.where(t.n > 1, 1, 0).sum(), 1),
+        (lambda t: (t.n != 1).astype(int).sum(), 3),
+        (lambda t: ((t.n > 1) | ~(t.n == 0)).astype(int).sum(), 4),
+    ],
+)
+def test_a_missing_condition_that_pandas_refuses_keeps_its_released_value_with_a_warning(function, count, capsys):
+    table = pd.DataFrame({"n": pd.array([1, None, 5, None], "Int64")})
+    assert qs.program(function, style="pandas").preview(table) == count
+    assert "pandas refuses this" in capsys.readouterr().err
+
+
+def test_a_missing_cell_of_a_boolean_column_is_refused_where_pandas_refuses_it():
     with pytest.raises(NotOnShares, match=r"condition is missing in some rows.*fillna\(False\)"):
-        compute_on_shares(lambda people, records: compute(text, people, records), *tables)
+        compute_on_shares(lambda *tables: compute("np.where(t.agreed, 1, 0).sum()", *tables), *draw_tables())
 
 
-def test_nan_beside_a_nullable_condition_is_refused_with_advice_that_works():
+def test_nan_beside_a_nullable_condition_counts_as_true_with_advice_that_works(capsys):
     tables = draw_tables()
-    assert compare("(t.agreed | t.lost).sum()", tables) == "refused"
+    assert compare("(t.agreed | t.lost).sum()", tables) == "same"
+    assert "take NaN for True" in capsys.readouterr().err
     assert compare("(t.agreed | t.lost.fillna(False).astype(bool)).sum()", tables) == "same"
 
 

@@ -89,6 +89,7 @@ def merge(
         cells = note_exclusions(column.read(), right.rows)
         if is_left and cells.is_boolean and not cells.type.is_nullable:
             cells = cells._replace(type=PandasType("object"))  # The dtype bool has no missing value.
+        cells = cells._replace(type=cells.type._replace(is_comparison=False))  # A row without a match has any value.
         presence = both(move_mask(cells.presence), is_found if is_left else None)
         return cells._replace(values=move(cells.values), presence=presence)
 

@@ -76,22 +76,24 @@ def combine(name: str, *operands: Any) -> SecretSeries:
     values = first.tracing.promote(apply(name, *given))
     if values.shape != (first.rows.count,):
         raise NotOnShares("the operands do not have one value for each row", fix="combine a column with columns")
-    if presence is not None and name in COMPARISONS.values() and not is_nullable:
+    if presence is not None and name in COMPARISONS.values():
         values = values | ~presence if name == "not_equal" else values & presence
-        presence = None
+        if not is_nullable:
+            presence = None
     elif presence is not None and name in _LOGICAL and not is_nullable:
         values = _combine_with_nan(name, operands, first)
         presence = None
         is_boolean = True
     elif presence is not None and name in _LOGICAL and any(map(_is_boolean, columns)):
-        if any(column.has_gaps() for column in columns if not column.cells.type.is_nullable):
-            message = "one condition has NaN and the other a nullable type, so pandas would take NaN for True"
-            raise NotOnShares(message, fix="decide the missing rows with fillna(False).astype(bool)")
+        if any(map(_has_nan, operands)):
+            return combine(name, *map(_take_nan_for_true, operands))
         if name != "bitwise_xor":
-            values, presence = _combine_with_na(name, operands, presence)
+            presence = _find_decided(name, operands, presence)
         is_boolean = True
     label = first.name if all(column.name == first.name for column in columns) else None
-    cells = Cells(values, presence, type=PandasType("bool" if is_boolean else "", is_nullable))
+    is_comparison = name in COMPARISONS.values() or all(map(_has_every_value, columns))
+    dtype = PandasType("bool" if is_boolean else "", is_nullable, is_comparison=is_comparison)
+    cells = Cells(values, presence, type=dtype)
     return SecretSeries(cells, first.rows, label, is_array=all(column.is_array for column in columns))
 
 
@@ -118,12 +120,31 @@ def _combine_with_nan(name: str, operands: Sequence[Any], first: SecretSeries) -
     return values if first.cells.presence is None else values & first.cells.presence
 
 
-def _combine_with_na(name: str, operands: Sequence[Any], has_both: Secret) -> tuple[Any, Any]:
-    """Return the values and the presence of `&` or `|` for nullable booleans. One False decides `&`, one True `|`."""
+def _has_every_value(x: Any) -> bool:
+    """Return whether an operand has no missing cell, or only those of comparisons, which still hold a value."""
+    if isinstance(x, SecretSeries):
+        return x.cells.presence is None or x.cells.type.is_comparison
+    return not _is_missing(x)
+
+
+def _has_nan(x: Any) -> bool:
+    return isinstance(x, SecretSeries) and x.cells.presence is not None and not x.cells.type.is_nullable
+
+
+def _take_nan_for_true(x: Any) -> Any:
+    """Return a condition as pandas converts it beside one with a nullable type."""
+    if not _has_nan(x):
+        return x
+    x.tracing.warn("beside a nullable type, pandas and Quorate take NaN for True; decide those rows with fillna")
+    return SecretSeries(Cells(_fill_truth(x, missing=True)), x.rows, x.name)
+
+
+def _find_decided(name: str, operands: Sequence[Any], has_both: Secret) -> Any:
+    """Return the presence of `&` or `|` for nullable booleans. One False decides `&`, one True `|`."""
     is_and = name == "bitwise_and"
     values = apply(name, *(_fill_truth(x, missing=is_and) for x in operands))
     is_true = values.astype(bool)
-    return values, has_both | (~is_true if is_and else is_true)
+    return has_both | (~is_true if is_and else is_true)
 
 
 def _has_exponent_0(operands: Sequence[Any]) -> bool:
@@ -178,7 +199,7 @@ def _choose_type(*choices: Any) -> PandasType:
     types = [x.cells.type for x in choices if isinstance(x, SecretSeries)]
     is_nullable = any(one.is_nullable for one in types)
     if all(_is_boolean(x) or (is_nullable and _is_missing(x)) for x in choices):
-        return PandasType("bool", is_nullable)
+        return PandasType("bool", is_nullable, is_comparison=all(map(_has_every_value, choices)))
     if any(one.truth == "object" for one in types):
         return PandasType("object")
     return PandasType("", is_nullable)
@@ -258,18 +279,19 @@ class SecretSeries(WithoutRows):
             raise NotOnShares("a mask must be True or False in every row", fix="write a comparison, such as x == 1")
         return x.astype(bool)  # type: ignore[no-any-return]
 
-    def has_gaps(self) -> bool:
-        """Return whether a kept cell is missing. This reads a single owner's data, so it may only decide a refusal."""
-        presence = self.cells.presence
-        return presence is not None and bool(compute_locally(both(self.rows.keep, ~presence)).any())
-
     def _may_have_gaps(self) -> bool:
-        """Return whether a cell may be missing. For a nullable condition, the data decides, as in pandas."""
-        if not (self.cells.type.is_nullable and self.cells.is_boolean):
-            return self.cells.presence is not None
-        if self.has_gaps():
+        """Return whether a cell may be missing. For a nullable condition, the data decides, as in pandas.
+
+        This reads a single owner's data, so it may decide only a refusal or a warning.
+        """
+        presence = self.cells.presence
+        if presence is None or not (self.cells.type.is_nullable and self.cells.is_boolean):
+            return presence is not None
+        if compute_locally(both(self.rows.keep, ~presence)).any():
             message = "the condition is missing in some rows, because it comes from a column with a nullable type"
-            raise NotOnShares(message, fix="decide those rows with fillna(False), or use dropna first")
+            if not self.cells.type.is_comparison:
+                raise NotOnShares(message, fix="decide those rows with fillna(False), or use dropna first")
+            self.tracing.warn(f"{message}; pandas refuses this, and Quorate compares those rows like NaN")
         return False
 
     def __len__(self) -> int:

@@ -25,6 +25,8 @@ class PandasType(NamedTuple):
     is_nullable: bool = False
     """Whether a missing cell is `pd.NA`, which stays missing in a comparison. Otherwise it is NaN."""
     is_categorical: bool = False
+    is_comparison: bool = False
+    """Whether a condition consists of comparisons. Its missing cells then hold what those would give for NaN."""
 
 
 class ColumnSource(abc.ABC):
