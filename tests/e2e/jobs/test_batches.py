@@ -79,7 +79,7 @@ def count_jobs(client, name: str) -> int:
 
 def test_a_quote_counts_the_wrong_results_and_says_if_there_can_be_none(typed):
     write({f"in/{number}.txt": "text" for number in range(40)})
-    line = "--replication 3 --each 'in/*.txt' show.wat"
+    line = "--replication 3 --threshold 2 --each 'in/*.txt' show.wat"
     counts = typed(f"quote --json --colluders 50% {line}")["batch"]
     assert 20 <= counts["wrong_runs"] < counts["thin_wrong_runs"] == 40  # two of four hold half of all panels of three
     shown = " ".join(typed(f"quote --colluders 50% {line}").split())

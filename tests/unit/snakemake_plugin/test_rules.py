@@ -6,6 +6,7 @@ import signal
 from collections.abc import Iterator
 from pathlib import Path
 from textwrap import dedent
+from types import SimpleNamespace
 
 import pytest
 
@@ -180,10 +181,11 @@ def test_a_wrong_setting_is_refused(settings: dict[str, object], expected: str) 
 def test_stated_resources_are_limits_and_built_in_defaults_are_not(monkeypatch: pytest.MonkeyPatch) -> None:
     quoted: dict[str, Step] = {}
 
-    def watch(runner: Runner, step: Step) -> None:
+    def watch(runner: Runner, step: Step) -> tuple[None, SimpleNamespace]:
         quoted[step.rule] = step
         if len(quoted) == 2:
             raise quorate.UserError("the test ends here")
+        return None, SimpleNamespace(offers=(), risk=None)
 
     monkeypatch.setattr(quorate, "connect", lambda: None, raising=False)
     monkeypatch.setattr(Runner, "quote", watch)

@@ -166,7 +166,7 @@ def accept_removed_state(chain: Chain, element: Element, log: bytes) -> Element:
     Providers see one segment only, so they vote for `no_match` if a program cleans up its restart file at its end.
     Another voted file must remain, or nothing of the result would be checked.
     """
-    if element.status != NO_MATCH or element.exit_code or not element.files:
+    if element.status != NO_MATCH or element.exit_code:
         return element
     if element.unchecked and element.unchecked.is_missing:  # the log is needed below
         return element
@@ -178,7 +178,7 @@ def accept_removed_state(chain: Chain, element: Element, log: bytes) -> Element:
     earlier = {pattern for path in chain.list_written_paths() for pattern in patterns.list_matching(name_of(path))}
     if never_matched := tuple(pattern for pattern in element.unmatched if pattern not in earlier):
         return dataclasses.replace(element, unmatched=never_matched)
-    return dataclasses.replace(element, status=RunStatus.SUCCESS)
+    return dataclasses.replace(element, status=RunStatus.SUCCESS) if element.files else element
 
 
 def _find_alike(paths: Sequence[str]) -> list[str]:

@@ -47,7 +47,7 @@ _FAILURES: tuple[tuple[str, type[QuorateError], str, str], ...] = (
     ),
     ("getting (username|credentials)", PolicyRefused, "skopeo cannot read your login for {name}", _SEE_DETAILS),
     (
-        r"unauthorized|denied:|resource is denied|authentication required|invalid username|forbidden"
+        r"unauthorized|denied:|: denied|resource is denied|authentication required|invalid username|forbidden"
         r"|(status|code)\D{1,20}40[13]\b",
         PolicyRefused,
         "the registry denies access to {name}, or does not have it",

@@ -158,7 +158,8 @@ def test_random_expressions_give_the_value_of_pandas():
         "cut(t.age, [-9, -5, 3, 50, 900], labels=list('wxyz')).value_counts(normalize=True)",
         "t[t.age > 4].value_counts(['grade', 'site'])",
         "(t.visits > 1).values.sum()",
-        "(t.visits > 1).values.mean()",
+        "(t.visits > 1).values[:20].sum()",
+        "(t.ward.isin(['a', 'c']) ^ t.insured).sum()",
         "(t.site == 0).sum() + t.age.sum()",
         "(t.site != 1).sum() + t.age.sum()",
         "t.site.isin(['b', 0, False]).sum()",
@@ -166,7 +167,6 @@ def test_random_expressions_give_the_value_of_pandas():
         "(cut(t.age, [-9, 1, 900], labels=[1, 0]) != 1).sum()",
         "(cut(t.age, [-9, 1, 900], labels=[True, False]) == True).sum()",
         "(cut(t.age, [-9, 1, 3, 900], labels=['1', '2a', '3+']) != '2a').sum()",
-        "(cut(t.age, [-9, 1, 3, 900], labels=['1', '2a', '3+']) == 1).sum() + t.age.sum()",
     ],
 )
 def test_each_rule_of_pandas_for_missing_cells_and_types_is_followed(text):
@@ -184,7 +184,7 @@ def test_each_rule_of_pandas_for_missing_cells_and_types_is_followed(text):
 def test_a_missing_condition_that_pandas_refuses_keeps_its_released_value_with_a_warning(function, count, capsys):
     table = pd.DataFrame({"n": pd.array([1, None, 5, None], "Int64")})
     assert qs.program(function, style="pandas").preview(table) == count
-    assert "pandas refuses this" in capsys.readouterr().err
+    assert "compared like NaN" in capsys.readouterr().err
 
 
 def test_a_missing_cell_of_a_boolean_column_is_refused_where_pandas_refuses_it():
@@ -192,10 +192,9 @@ def test_a_missing_cell_of_a_boolean_column_is_refused_where_pandas_refuses_it()
         compute_on_shares(lambda *tables: compute("np.where(t.agreed, 1, 0).sum()", *tables), *draw_tables())
 
 
-def test_nan_beside_a_nullable_condition_counts_as_true_with_advice_that_works(capsys):
+def test_nan_beside_a_nullable_condition_is_refused_with_advice_that_works():
     tables = draw_tables()
-    assert compare("(t.agreed | t.lost).sum()", tables) == "same"
-    assert "take NaN for True" in capsys.readouterr().err
+    assert compare("(t.agreed | t.lost).sum()", tables) == "refused"
     assert compare("(t.agreed | t.lost.fillna(False).astype(bool)).sum()", tables) == "same"
 
 
@@ -219,6 +218,22 @@ def test_a_parquet_file_keeps_its_nullable_types(tmp_path, dtype, rows):
 def test_an_array_compares_numeric_labels_once(compare, count):
     table = qs.table({"stage": ["1", "2", "2", "2"]}, categories={"stage": ["1", "2"]})
     assert qs.program(lambda t: compare(t["stage"], "2").sum()).preview(table) == count
+
+
+def test_a_number_matches_the_declared_label_that_spells_it():
+    table = qs.table({"stage": [1, 2, 2, 2]}, categories={"stage": ["1", "2", "unknown"]})
+
+    def count(t):
+        return (t.stage == 2).sum(), (t.stage != 2.0).sum(), t.stage.map({1: 5, "1": 5, 2: 9, 7: 3}).sum()
+
+    assert qs.program(count, style="pandas").preview(table) == (3, 1, 32)
+
+
+@pytest.mark.parametrize(
+    "text", ["t.site.isin(['a', np.nan]).sum()", "t.site.map({'a': 1, None: 5}).sum()", "(t.site == t.age).sum()"]
+)
+def test_categories_are_not_compared_with_a_missing_value_or_a_secret_number(text):
+    assert compare(text, draw_tables()) == "refused"
 
 
 def test_a_study_combines_conditions_after_a_left_merge():

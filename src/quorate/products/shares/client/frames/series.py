@@ -85,8 +85,9 @@ def combine(name: str, *operands: Any) -> SecretSeries:
         presence = None
         is_boolean = True
     elif presence is not None and name in _LOGICAL and any(map(_is_boolean, columns)):
-        if any(map(_has_nan, operands)):
-            return combine(name, *map(_take_nan_for_true, operands))
+        if any(column.has_gaps() for column in columns if not column.cells.type.is_nullable):
+            message = "beside a condition with a nullable type, pandas would take NaN for True, but None for False"
+            raise NotOnShares(message, fix="decide the missing rows with fillna(False).astype(bool)")
         if name != "bitwise_xor":
             presence = _find_decided(name, operands, presence)
         is_boolean = True
@@ -127,18 +128,6 @@ def _has_every_value(x: Any) -> bool:
     return not _is_missing(x)
 
 
-def _has_nan(x: Any) -> bool:
-    return isinstance(x, SecretSeries) and x.cells.presence is not None and not x.cells.type.is_nullable
-
-
-def _take_nan_for_true(x: Any) -> Any:
-    """Return a condition as pandas converts it beside one with a nullable type."""
-    if not _has_nan(x):
-        return x
-    x.tracing.warn("beside a nullable type, pandas and Quorate take NaN for True; decide those rows with fillna")
-    return SecretSeries(Cells(_fill_truth(x, missing=True)), x.rows, x.name)
-
-
 def _find_decided(name: str, operands: Sequence[Any], has_both: Secret) -> Any:
     """Return the presence of `&` or `|` for nullable booleans. One False decides `&`, one True `|`."""
     is_and = name == "bitwise_and"
@@ -154,11 +143,20 @@ def _has_exponent_0(operands: Sequence[Any]) -> bool:
 
 def _read_operands(name: str, operands: Sequence[Any]) -> list[Any]:
     """Return the operands for numpy. A number that is compared with categories means a label, and never a position."""
-    if name in ("equal", "not_equal"):
-        for column, value in (operands, operands[::-1]):
-            if isinstance(column, SecretSeries) and column.cells.categories and isinstance(value, Number | np.bool_):
-                return [Secret(column.tracing, column.cells.values.value, True), column.cells.find_code(value)]
+    for column, other in (operands, operands[::-1]) if name in ("equal", "not_equal") else ():
+        labels = column.cells.categories if isinstance(column, SecretSeries) else ()
+        if labels and isinstance(other, Number | np.bool_):
+            return [Secret(column.tracing, column.cells.values.value, True), column.cells.find_code(other)]
+        if _is_secret_number(other) and [str(label) for label in labels] != [str(at) for at in range(len(labels))]:
+            message = f"the categories of {column.name} cannot be compared with a secret number"
+            raise NotOnShares(message, fix="turn them into numbers with map first")
     return [_read_operand(x, name) for x in operands]
+
+
+def _is_secret_number(x: Any) -> bool:
+    if isinstance(x, SecretSeries):
+        return not x.cells.categories
+    return isinstance(x, Secret) and not x.categories
 
 
 def _read_operand(x: Any, name: str) -> Any:
@@ -260,9 +258,7 @@ class SecretSeries(WithoutRows):
         return (self.size,)
 
     @property
-    def values(self) -> Secret | SecretSeries:
-        if self.cells.type.is_nullable and self.cells.is_boolean and self.cells.presence is not None:
-            return self  # pandas gives an array of its own, whose summaries skip missing cells too
+    def values(self) -> Secret:
         return self.as_array()
 
     def as_array(self) -> Secret:
@@ -279,19 +275,20 @@ class SecretSeries(WithoutRows):
             raise NotOnShares("a mask must be True or False in every row", fix="write a comparison, such as x == 1")
         return x.astype(bool)  # type: ignore[no-any-return]
 
-    def _may_have_gaps(self) -> bool:
-        """Return whether a cell may be missing. For a nullable condition, the data decides, as in pandas.
-
-        This reads a single owner's data, so it may decide only a refusal or a warning.
-        """
+    def has_gaps(self) -> bool:
+        """Return whether a kept cell is missing. This reads a single owner's data, so it must decide no step."""
         presence = self.cells.presence
-        if presence is None or not (self.cells.type.is_nullable and self.cells.is_boolean):
-            return presence is not None
-        if compute_locally(both(self.rows.keep, ~presence)).any():
+        return presence is not None and bool(compute_locally(both(self.rows.keep, ~presence)).any())
+
+    def _may_have_gaps(self) -> bool:
+        """Return whether a cell may be missing. For a nullable condition, the data decides, as in pandas."""
+        if not (self.cells.type.is_nullable and self.cells.is_boolean):
+            return self.cells.presence is not None
+        if self.has_gaps():
             message = "the condition is missing in some rows, because it comes from a column with a nullable type"
             if not self.cells.type.is_comparison:
                 raise NotOnShares(message, fix="decide those rows with fillna(False), or use dropna first")
-            self.tracing.warn(f"{message}; pandas refuses this, and Quorate compares those rows like NaN")
+            self.tracing.warn(f"{message}; pandas skips or refuses those rows, but here they are compared like NaN")
         return False
 
     def __len__(self) -> int:
@@ -349,10 +346,19 @@ class SecretSeries(WithoutRows):
         return combine("equal", SecretSeries(self.cells._replace(type=PandasType()), self.rows, self.name), value)
 
     def _keep_possible(self, values: Iterable[Any]) -> list[Any]:
-        """Leave out numbers that are no label. In a study, a condition that no row can meet suppresses the result."""
+        """Leave out numbers that are no label, or repeat one. In a study, a condition that no row can meet suppresses
+        the result."""
         if not self.cells.categories:
             return list(values)
-        return [value for value in values if isinstance(value, str) or self.cells.find_code(value) >= 0]
+        by_label = {}
+        for value in values:
+            if _is_missing(value):
+                raise NotOnShares("a missing cell cannot be matched by its value", fix="use isna() or fillna")
+            if not isinstance(value, Number | np.bool_):
+                by_label[str(value)] = value
+            elif (code := self.cells.find_code(value)) >= 0:
+                by_label.setdefault(str(self.cells.categories[code]), value)
+        return list(by_label.values())
 
     def copy(self) -> SecretSeries:
         return self.rename(self.name)
@@ -393,7 +399,9 @@ class SecretSeries(WithoutRows):
             raise NotOnShares("isin needs at least one value", fix="list the values")
         while found[1:]:
             found.append(combine("bitwise_or", found.pop(0), found.pop(0)))
-        return self._with_numbers(found[0].cells.values, None)
+        return self._with(
+            found[0].cells.values, None, is_nullable=self.cells.type.is_nullable and not self.cells.categories
+        )
 
     def notna(self) -> SecretSeries:
         return self._with(as_mask(self.cells.presence, self.cells.values), None)

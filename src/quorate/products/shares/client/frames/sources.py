@@ -95,12 +95,11 @@ class Cells(NamedTuple):
         return bool(self.values.dtype == bool)
 
     def find_code(self, number: Any) -> int:
-        """Return the index of the category that equals a number, or -1. Labels that were declared or saved as text
-        count as numbers only if all of them are, because pandas would then have read numbers."""
-        labels = self.categories
-        with contextlib.suppress(TypeError, ValueError):
-            labels = tuple(map(float, labels))
-        return labels.index(number) if number in labels else -1
+        """Return the index of the category that equals a number, or else of the one that spells it, or -1."""
+        if number in self.categories:
+            return self.categories.index(number)
+        spellings = {str(number), str(number).removesuffix(".0")}
+        return next((code for code, label in enumerate(self.categories) if label in spellings), -1)
 
 
 class LazyColumn(NamedTuple):
