@@ -38,6 +38,8 @@ def require_batches_go_on(commands: Commands, said: dict[str, Any]) -> None:
     for kind in ("each", "map"):
         jobs = {run["file"]: run["job"] for run in commands.ask(HOME, f"list {ids[kind]}")["runs"]}
         assert said["jobs"][kind].items() <= jobs.items(), "a run was paid for twice"
+    if "remark" in said:  # since release 0.7.1
+        assert any(said["remark"] in note for note in commands.ask(HOME, f"status {ids['each']}")["notes"])
 
     for number in range(COUNT):
         assert f"words/{number}.txt" in (files / f"echoed/elements/{number}/printed-output.txt").read_text()

@@ -15,6 +15,7 @@ from tests.releases.makers.workplace import WORK, ask, attempt, judge, output_pa
 
 from quorate.client.batches.batch_process import CANCEL_FILE, stop_feeder
 from quorate.client.batches.records import ENVIRONMENT_FILE, find_batch
+from quorate.client.results.remarks import Remark
 
 MAP = f"""import json, sys
 
@@ -90,4 +91,13 @@ def leave_unfinished_batches() -> dict[str, Any]:
     for kind, start in starts.items():
         ids[kind] = start()
         jobs[kind] = interrupt(ids[kind])
-    return {"ids": ids, "jobs": jobs}
+    return {"ids": ids, "jobs": jobs, "remark": leave_remark(ids["each"])}
+
+
+def leave_remark(name: str) -> str:
+    """Store a remark on a finished run, as a feeder does if the run has lost a link, and return its text."""
+    batch = find_batch(name, WORK / HOME)
+    assert batch is not None
+    remark = Remark("left_out", "left out of the result: latest.txt")
+    batch.record_remarks(batch.list_runs(("done",))[0].place, [remark])
+    return remark.text
