@@ -11,12 +11,14 @@ from quorate.jobs.requester.absences import is_long_vote
 from quorate.jobs.requester.state import JobState, Slot
 from quorate.jobs.requester.timeouts import overstates_time
 from quorate.market.local_reputation import GATE, Experience, Lesson, VoteHistory, is_dissent_proven, score_histories
+from quorate.market.slot_waits import caps_substitutes
 from quorate.model.job import JobCore
 from quorate.model.units import NodeId
 from quorate.node.loop.loop_turn import Turn
 from quorate.node.loop.rows import pack, unpack
 from quorate.node.node import Node
 from quorate.node.retention.expiry_index import YEAR_DAYS
+from quorate.verify.methods import method_of
 from quorate.verify.verdicts import count, vote_of
 
 ROWS = "experience"  # the table of scores
@@ -69,10 +71,14 @@ class LocalReputation:
     def load_scores(self, core: JobCore) -> Callable[[str], int]:
         """Return a function that gives an operator's score for this job."""
         own = score_histories(self._load_histories(core), self._node.now()) if core.program.may_split else {}
+        # In a vote that replaces its members without limit, idle colluders get the places anyway. Requiring proof there
+        # would only keep careless liars in it.
+        method = method_of(core.proof)
+        needs_proof = caps_substitutes(core) or method.places == 1 or method.may_reexecute
 
         def score(operator: str) -> int:
             shared = self.score(operator, core.program.kind)
-            if self._accusers.get((operator, core.program.kind)):
+            if needs_proof and self._accusers.get((operator, core.program.kind)):
                 shared = max(shared, GATE)
             return shared if shared < GATE else own.get(operator, shared)
 
