@@ -15,7 +15,7 @@ import tarfile
 import zlib
 from collections.abc import Iterator
 from itertools import accumulate
-from typing import IO, NamedTuple, TypeVar, cast
+from typing import IO, Any, NamedTuple, TypeVar, cast
 
 import msgspec
 
@@ -32,6 +32,8 @@ UNPACKED_BYTES_MAX = 16_384 * MIB
 ENTRIES_MAX = 500_000
 LAYERS_MAX = 128
 PIECE_BYTES = MIB
+_EXTENDED_HEADERS = (b"x", b"X", b"g", b"L", b"K")
+"""The types of tar members that tarfile loads whole: the headers of pax, and the long names of GNU."""
 """The largest single read, and therefore also the size limit of a tar header and of a JSON document."""
 LISTING_BYTES_MAX = 32 * MIB
 """The limit for all headers of the outer archive together, and separately for its small files cached in memory."""
@@ -429,8 +431,17 @@ class _BoundedStream(NamedTuple):
         return self.stream.tell()
 
 
+class _BoundedHeader(tarfile.TarInfo):
+    """Rejects an oversized extended header. Recent Pythons read one in pieces, which `_BoundedStream` lets pass."""
+
+    def _proc_member(self, archive: tarfile.TarFile) -> Any:
+        if self.type in _EXTENDED_HEADERS and self.size > PIECE_BYTES:
+            raise ValueError(f"a header has an invalid size of {self.size} bytes")
+        return cast(Any, super())._proc_member(archive)
+
+
 def _tar(stream: IO[bytes]) -> tarfile.TarFile:
-    return tarfile.TarFile(fileobj=cast(IO[bytes], _BoundedStream(stream)), encoding="utf-8")
+    return tarfile.TarFile(fileobj=cast(IO[bytes], _BoundedStream(stream)), tarinfo=_BoundedHeader, encoding="utf-8")
 
 
 def _decompressed(stream: IO[bytes]) -> IO[bytes]:

@@ -168,6 +168,15 @@ class _CountedStream:
                 raise ValueError("its archive is cut off")
 
 
+class _BoundedHeader(tarfile.TarInfo):
+    """Refuses an oversized extended header. Recent Pythons read one in pieces, which `_CountedStream` lets pass."""
+
+    def _proc_member(self, archive: tarfile.TarFile) -> Any:
+        if self.type in (b"x", b"X", b"g", b"L", b"K") and self.size > 2 * MIB:
+            raise ValueError("a header of its archive is too large")
+        return cast("Any", super())._proc_member(archive)
+
+
 def unpack(package: str, tree: Tree, layout: Layout) -> Unpacked:
     """Unpack the file `package` into the tree. Raises NoRoomError, ValueError for a package that breaks a rule, and the
     errors of zipfile, tarfile and the decompressors for one that is damaged."""
@@ -237,7 +246,7 @@ def _read_members(package: str, budget: _Budget) -> Generator[tuple[tarfile.TarF
 
 def _read_tar(stream: IO[bytes], budget: _Budget) -> Iterator[tuple[tarfile.TarFile, tarfile.TarInfo]]:
     counted = _CountedStream(stream, budget)
-    archive = tarfile.TarFile(fileobj=cast("IO[bytes]", counted), encoding="utf-8")
+    archive = tarfile.TarFile(fileobj=cast("IO[bytes]", counted), tarinfo=_BoundedHeader, encoding="utf-8")
     while member := archive.next():
         cast("Any", archive).members.clear()  # tarfile would keep every header in memory
         _check_member(member)
