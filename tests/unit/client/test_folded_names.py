@@ -172,7 +172,6 @@ def test_large_and_unchecked_files_are_kept_apart(disk: None, tmp_path: Path) ->
 
 
 @pytest.mark.slow
-@pytest.mark.processes
 @on_exfat
 def test_a_command_names_the_new_place(disk: None, tmp_path: Path) -> None:
     Path("two.py").write_text("for name in ('Fit.csv', 'fit.csv'):\n    print(name, file=open(name, 'w'))\n")

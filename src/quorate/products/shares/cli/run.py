@@ -15,7 +15,7 @@ from quorate.errors import WrongArguments
 from quorate.products.shares.cli import function_call
 from quorate.products.shares.cli.arguments import argument_of, named, secrets_of
 from quorate.products.shares.cli.function_call import ReadyCall, previewed, ready
-from quorate.products.shares.cli.scripts import as_script, function_in, require_script
+from quorate.products.shares.cli.scripts import as_script, function_in
 from quorate.products.shares.client.program import SharesProgram, preview_call
 from quorate.products.shares.client.tracing.tracer import tables_in
 
@@ -52,9 +52,10 @@ def _preview(options: JobOptions, words: Sequence[str], output: OutputOptions) -
 
 def _script(options: JobOptions, words: Sequence[str]) -> Path:
     program, arguments = job_draft.find_program(options, words)
-    require_script(Path(program))
     if arguments:
         fix = "pass --file TABLE, --secret NAME=value, or --arg NAME=value for values that the operators may see"
+        if not program.lower().endswith(".py"):
+            fix = "omit --privacy shares, because only a Python function can run on secret shares"
         raise WrongArguments("a function on secret shares takes only named arguments", field="arguments", fix=fix)
     return Path(program)
 

@@ -24,7 +24,7 @@ MODULE = "__shares__"
 DEFINITIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef, ast.Import, ast.ImportFrom)
 
 
-def require_script(path: Path) -> None:
+def _require_script(path: Path) -> None:
     """Raise InvalidField unless the path names a Python script."""
     if path.suffix.lower() == ".py":
         return
@@ -37,7 +37,7 @@ def require_script(path: Path) -> None:
 
 def function_in(path: Path, entry: str) -> tuple[str, SharesProgram]:
     """Load the script, and return the name and value of its `@qs.program` function. Call it inside `as_script`."""
-    require_script(path)
+    _require_script(path)
     statements = ast.parse(python_source(path), str(path)).body
     module = sys.modules[MODULE] = types.ModuleType(MODULE)
     module.__file__ = str(path)
