@@ -25,7 +25,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from tests.architecture.test_repository import BYTES_MAX, HOME_PATHS, INDEX_HOSTS
-from tests.releases.frozen_files import RECORD, RELEASES, compute_digest
+from tests.releases.frozen.files import RECORD, RELEASES, compute_digest
 from tests.support.repository import ROOT
 
 from quorate.adapters.consensus.cometbft.process import find_engine

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from tests.architecture.test_repository import BYTES_MAX, INDEXES
 from tests.releases import freeze
-from tests.releases.frozen_files import RECORD, RELEASES, compute_digest
+from tests.releases.frozen.files import RECORD, RELEASES, compute_digest
 from tests.support.repository import ROOT
 
 pytestmark = pytest.mark.slow

@@ -1,7 +1,7 @@
 """The files that a release wrote never change. If a test fails on them, the fault is in today's code."""
 
 import pytest
-from tests.releases.frozen_files import RECORD, RELEASES, compute_digest, list_releases, read_json
+from tests.releases.frozen.files import RECORD, RELEASES, compute_digest, list_releases, read_json
 from tests.support.repository import repository_files
 
 

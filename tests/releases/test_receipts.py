@@ -9,7 +9,7 @@ from hashlib import sha256
 from pathlib import Path
 
 import pytest
-from tests.releases.frozen_files import RELEASES, list_releases
+from tests.releases.frozen.files import RELEASES, list_releases
 from tests.support.local_evm import local_evm
 from tests.support.repository import ROOT
 from tests.support.verification.frozen_receipts import RELEASE, changed_verdicts

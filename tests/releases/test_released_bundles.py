@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 from tests.e2e.runtimes.test_source_packages import forget
-from tests.releases.frozen_homes import lost, unpack, without
+from tests.releases.frozen.homes import lost, unpack, without
 from tests.support.fakes.r_repositories import serve_repositories
 from tests.support.programs.native import native_visible
 from tests.support.terminal import cli_for

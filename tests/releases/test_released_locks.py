@@ -3,8 +3,8 @@
 from pathlib import Path
 
 import pytest
-from tests.releases.frozen_files import RELEASES, list_releases, read_json
-from tests.releases.frozen_homes import unpack
+from tests.releases.frozen.files import RELEASES, list_releases, read_json
+from tests.releases.frozen.homes import unpack
 from tests.support.programs.projects import open_author
 
 pytestmark = [pytest.mark.slow, pytest.mark.processes]

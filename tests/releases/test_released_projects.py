@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.releases.frozen_files import RELEASES, list_releases, read_json
-from tests.releases.frozen_homes import unpack
+from tests.releases.frozen.files import RELEASES, list_releases, read_json
+from tests.releases.frozen.homes import unpack
 from tests.support.programs.native import native_visible
 from tests.support.programs.projects import Author, keep_records_in, list_skipped, read_bundle
 

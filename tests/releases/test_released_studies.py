@@ -1,7 +1,7 @@
 """The outline of each released study expands to the same plan, so owners with different releases accept a proposal."""
 
 import pytest
-from tests.releases.frozen_files import list_releases, read_json
+from tests.releases.frozen.files import list_releases, read_json
 from tests.releases.study_outlines import SPECIMEN, digest_plan, expand_recorded, propose_all, record_study
 
 from quorate.products.shares.client.tracing.routines.catalogue import ROUTINES

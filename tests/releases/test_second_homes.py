@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.releases.frozen_homes import Commands, commands_in, lost, move_to_free_ports, shifted_clock, unpack
+from tests.releases.frozen.homes import Commands, commands_in, lost, move_to_free_ports, shifted_clock, unpack
 from tests.support.bytecode.contract_replay import need
 from tests.support.commands import quorate
 from tests.support.networks.network import until

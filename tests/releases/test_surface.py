@@ -9,7 +9,7 @@ from typing import Annotated, Any, Literal
 
 import pytest
 from cyclopts import App, Parameter
-from tests.releases.frozen_files import list_releases
+from tests.releases.frozen.files import list_releases
 from tests.releases.surface import commands, names, replay, routes
 from tests.releases.surface.compare import RELEASES, contradicted, frozen, lost
 from tests.releases.surface.forks import forked_quorate

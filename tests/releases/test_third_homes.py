@@ -17,9 +17,9 @@ from typing import Any
 import msgspec
 import pytest
 from tests.releases import stored_forms
-from tests.releases.frozen_batches import require_batches_go_on
-from tests.releases.frozen_files import RELEASES, list_releases, read_json
-from tests.releases.frozen_homes import (
+from tests.releases.frozen.batches import require_batches_go_on
+from tests.releases.frozen.files import RELEASES, list_releases, read_json
+from tests.releases.frozen.homes import (
     Commands,
     commands_in,
     lost,

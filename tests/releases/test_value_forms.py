@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.releases.frozen_files import RECORD, list_releases, read_json
+from tests.releases.frozen.files import RECORD, list_releases, read_json
 from tests.support.value_types import value_types
 
 from quorate.api.description import whole_description

@@ -10,7 +10,7 @@ import sys
 import time
 from typing import Any
 
-from tests.releases.frozen_batches import COUNT, HOME, SEGMENTS
+from tests.releases.frozen.batches import COUNT, HOME, SEGMENTS
 from tests.releases.makers.workplace import WORK, ask, attempt, judge, output_path, quorate, write_files
 
 from quorate.client.batches.batch_process import CANCEL_FILE, stop_feeder

@@ -7,7 +7,7 @@ import lzma
 import shutil
 
 from tests.releases import stored_forms
-from tests.releases.frozen_files import RECORD
+from tests.releases.frozen.files import RECORD
 from tests.releases.makers.workplace import (
     OUT,
     output_path,

@@ -8,7 +8,7 @@ import shutil
 from pathlib import Path
 from typing import Any
 
-from tests.releases.frozen_homes import reserve_frozen_addresses
+from tests.releases.frozen.homes import reserve_frozen_addresses
 from tests.releases.makers.workplace import (
     OUT,
     WORK,

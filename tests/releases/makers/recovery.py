@@ -9,7 +9,7 @@ import contextlib
 import sqlite3
 from typing import Any
 
-from tests.releases.frozen_homes import reserve_frozen_addresses
+from tests.releases.frozen.homes import reserve_frozen_addresses
 from tests.releases.makers.workplace import (
     WORK,
     answers,

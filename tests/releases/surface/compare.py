@@ -7,7 +7,7 @@ import tomllib
 from collections.abc import Iterable
 from pathlib import Path
 
-from tests.releases.frozen_files import RELEASES
+from tests.releases.frozen.files import RELEASES
 
 NEEDS = re.compile(r"(?P<what>.*) needs \[(?P<names>.*)\]")
 

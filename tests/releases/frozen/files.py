@@ -8,7 +8,7 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
-RELEASES = Path(__file__).resolve().parent
+RELEASES = Path(__file__).resolve().parent.parent
 RECORD = "frozen.json"
 """This file marks a release as frozen. It has the commit, the newest protocol, and the digest of the other files."""
 

@@ -10,7 +10,7 @@ import subprocess
 import sys
 from typing import Any
 
-from tests.releases.frozen_homes import Commands
+from tests.releases.frozen.homes import Commands
 from tests.support.networks.network import until
 
 HOME = "cleo"
