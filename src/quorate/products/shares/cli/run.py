@@ -54,7 +54,7 @@ def _script(options: JobOptions, words: Sequence[str]) -> Path:
     program, arguments = job_draft.find_program(options, words)
     if arguments:
         fix = "pass --file TABLE, --secret NAME=value, or --arg NAME=value for values that the operators may see"
-        if not program.lower().endswith(".py"):
+        if Path(program).suffix.lower() != ".py":
             fix = "omit --privacy shares, because only a Python function can run on secret shares"
         raise WrongArguments("a function on secret shares takes only named arguments", field="arguments", fix=fix)
     return Path(program)
