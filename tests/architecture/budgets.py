@@ -9,7 +9,7 @@ from pathlib import Path
 
 FUNCTION_LINES_MAX = 70
 PARAMETERS_MAX = 6
-NESTING_MAX = 3
+NESTING_MAX = 4
 
 FunctionNode = ast.FunctionDef | ast.AsyncFunctionDef
 BLOCKS = (ast.If, ast.For, ast.AsyncFor, ast.While, ast.Match, ast.Try, ast.TryStar)

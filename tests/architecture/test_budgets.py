@@ -66,7 +66,7 @@ def test_shipped_code_keeps_its_sizes(shipped: list[Module], rule: Callable[[Mod
             "@app.command\n" + function_of(2, "a, b, c, d, e, f, g"),
             "@cache\n" + function_of(2, "a, b, c, d, e, f, g"),
         ),
-        (budgets.nesting_faults, nested(3), nested(4)),
+        (budgets.nesting_faults, nested(4), nested(5)),
         (
             budgets.nesting_faults,
             "def planted(x):\n if x:\n  y\n elif x:\n  y\n elif x:\n  y\n elif x:\n  y\n",

@@ -50,8 +50,10 @@ def run_workflow(path: Path, checkout: Path, temporary: Path, secret: str = "") 
 
 def test_actionlint_accepts_the_workflows() -> None:
     if not (program := shutil.which("actionlint", path=PATH)):
-        pytest.skip("actionlint is not installed; .ci/run shows how to build it")
-    done = subprocess.run([program, MAKE, CHECK], capture_output=True, text=True, timeout=HUNG_S)
+        pytest.skip("actionlint is not installed; .ci/install shows how to build it")
+    done = subprocess.run(
+        [program, MAKE, CHECK, ROOT / ".github/workflows/checks.yml"], capture_output=True, text=True, timeout=HUNG_S
+    )
     assert (done.returncode, done.stdout) == (0, "")
 
 
