@@ -32,19 +32,28 @@ class Installation(NamedTuple):
 @contextlib.contextmanager
 def side_by_side(folder: Path, providers: int) -> Iterator[tuple[Installation, Installation]]:
     """This checkout and the release, while both networks are up."""
-    run("git", "-C", ROOT, "archive", "--prefix=release/", "-o", folder / "release.tar", COMMIT, "src", "examples")
-    run("tar", "-xf", folder / "release.tar", "-C", folder)
     with (
         _running(ROOT / "src", folder / "new", providers) as checkout,
-        _running(folder / "release" / "src", folder / "old", providers) as release,
+        _running(extract_source(folder, COMMIT), folder / "old", providers) as release,
     ):
         yield checkout, release
 
 
+def extract_source(folder: Path, commit: str) -> Path:
+    """Write the source of a commit below `folder`, and return the directory that has its packages."""
+    run("git", "-C", ROOT, "archive", "--prefix=release/", "-o", folder / "release.tar", commit, "src", "examples")
+    run("tar", "-xf", folder / "release.tar", "-C", folder)
+    return folder / "release" / "src"
+
+
+def install(source: Path, home: Path) -> Installation:
+    compileall.compile_dir(source, quiet=2)  # as an installer does
+    return Installation(_interpreter(source, home.with_suffix(".venv")), home)
+
+
 @contextlib.contextmanager
 def _running(source: Path, home: Path, providers: int) -> Iterator[Installation]:
-    compileall.compile_dir(source, quiet=2)  # as an installer does
-    installation = Installation(_interpreter(source, home.with_suffix(".venv")), home)
+    installation = install(source, home)
     try:
         installation.quorate("localnet", "up", "--nodes", str(providers), QUORATE_LOCAL_COPIES="1")
         yield installation
