@@ -15,12 +15,15 @@ DURATIONS = ROOT / "tests" / "durations.json"
 
 
 def add_up(folder: Path) -> dict[str, dict[str, float]]:
-    """Return the CPU seconds of each file's quick and slow tests. Only the last run of a test counts."""
+    """Return the CPU seconds of each file's quick and slow tests, and as `wall` how long the slow ones have taken,
+    which includes their waiting. Only the last run of a test counts."""
     logs = sorted(folder.glob("*.jsonl"), key=lambda log: log.stat().st_mtime_ns)
     tests = {test["name"]: test for log in logs for test in map(json.loads, log.read_text().splitlines())}
     sums: Counter[tuple[str, str]] = Counter()
     for name, test in tests.items():
         sums[name.partition("::")[0], "slow" if test["is_slow"] else "quick"] += test["cpu_s"]
+        if test["is_slow"]:
+            sums[name.partition("::")[0], "wall"] += test["wall_s"]
     files: dict[str, dict[str, float]] = {}
     for (file, kind), cpu_s in sums.items():
         files.setdefault(file, {})[kind] = round(cpu_s, 1)

@@ -1,6 +1,7 @@
 """Runs the tests.
 
     run_tests.py                  the quick tests: those that are not marked `slow`
+    run_tests.py --quick PATH ... the quick tests below these paths
     run_tests.py --slow           all others
     run_tests.py --slow PATH ...  the slow tests below these paths, or with these ids
     run_tests.py PATH ...         all tests below these paths
@@ -84,7 +85,7 @@ def read_durations() -> dict[str, dict[str, float]]:
     return dict(json.loads(DURATIONS.read_text()))
 
 
-def cpu_s_of(file: Path, kind: str) -> float:
+def seconds_of(file: Path, kind: str) -> float:
     return read_durations().get(file.as_posix(), {}).get(kind, 0)
 
 
@@ -98,12 +99,12 @@ def list_targets(paths: list[str], selection: str) -> list[tuple[Path, str]]:
         targets = [target for target in targets if "slow" not in markers_of(target[0])]
     elif selection == "slow":
         targets = [target for target in targets if "mark.slow" in target[0].read_text(encoding="utf-8")]
-    return sorted(targets, key=lambda target: -cpu_s_of(target[0], "slow"))
+    return sorted(targets, key=lambda target: -max(seconds_of(target[0], "slow"), seconds_of(target[0], "wall")))
 
 
 def split_in_half(files: list[Path]) -> dict[Path, str]:
     """Return the run of each file with quick tests. Neighbours stay together, because they import the same modules."""
-    costs = {file: IMPORT_CPU_S + cpu_s_of(file, "quick") for file in sorted(files) if run_of(file) != "alone"}
+    costs = {file: IMPORT_CPU_S + seconds_of(file, "quick") for file in sorted(files) if run_of(file) != "alone"}
     half = sum(costs.values()) / 2
     sums = zip(costs, itertools.accumulate(costs.values()), strict=True)
     return {file: "first-half" if cost <= half else "second-half" for file, cost in sums}
@@ -114,8 +115,6 @@ def planned(paths: list[str], selection: str) -> dict[str, list[str]]:
     plugins = ["-p", "tests.support.totals"]
     if "QUORATE_TEST_TIMES" in os.environ:
         plugins += ["-p", "tests.support.cpu_time"]
-    if "QUORATE_TEST_RECORD" in os.environ:
-        plugins += ["-p", "tests.support.execution_record.plugin"]
     commands: dict[str, list[str]] = {}
     targets = list_targets(paths, selection)
     halves = split_in_half([file for file, _ in targets]) if selection == QUICK else {}
@@ -211,8 +210,9 @@ def main(arguments: list[str]) -> int:
     os.chdir(ROOT)
     if arguments == ["--second-chance"]:
         return second_chance()
-    if not arguments:
-        commands = planned(EVERYTHING, QUICK)
+    takes_quick = arguments[:1] in ([], ["--quick"])
+    if takes_quick:
+        commands = planned(arguments[1:] or EVERYTHING, QUICK)
     elif arguments[0] == "--slow":
         commands = planned(arguments[1:] or EVERYTHING, "slow")
     else:
@@ -220,7 +220,7 @@ def main(arguments: list[str]) -> int:
     if not commands:
         return subprocess.run([*PYTEST, *arguments]).returncode
     forget_failures()
-    prepare(takes_slow=bool(arguments))
+    prepare(takes_slow=not takes_quick)
     with tempfile.TemporaryDirectory() as folder:
         status = run_all(commands, Path(folder))
     if status > FAILED:

@@ -1,50 +1,85 @@
-"""Choose the slow tests of a CI run, from tests/ci.toml and from what the last `.ci/run --all` has recorded.
+"""Choose the tests of a CI run from the files of this checkout and tests/ci.toml. Nothing here rests on a record.
 
-    select_tests.py --commit       print what every run takes, the tests of what has changed, and one drawn shard
-    select_tests.py --changed      print the files that have changed
-    select_tests.py --shards DIR   write the list of each shard to DIR/NUMBER; shard 0 is what every run takes
+    select_tests.py --commit        print the slow tests: those of every run, those of what has changed, and drawn ones
+    select_tests.py --interpreter   print the files whose quick tests depend on the version of Python
+    select_tests.py --changed       print the files that have changed
 
-Each list has one file or test on a line. All shards together have every slow test.
+Each list has one file or test on a line. tests/durations.json only tells how many files fit into the time.
 """
 
 from __future__ import annotations
 
 import argparse
+import functools
 import json
 import math
 import os
+import random
+import re
 import subprocess
 import sys
 import tomllib
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import chain, zip_longest
 from pathlib import Path, PurePosixPath
-from typing import Any, NamedTuple
+from typing import Any
 
 ROOT = Path(__file__).resolve().parent.parent
 UNMEASURED_CPU_S = 10.0
 UNMEASURED_PROCESSES_CPU_S = 40.0
 """These are the means of the measured files, without and with real processes."""
 RECENT_S = 3 * 3600
+IMPORT_SCORE = 5.0
+"""A test that imports a module is as close to it as one whose path shares a word that under 1 % of the tests have."""
+RELATED_MAX = 40
+INTERPRETER_MODULES = {
+    "ast",
+    "dis",
+    "importlib",
+    "marshal",
+    "opcode",
+    "pickle",
+    "pickletools",
+    "symtable",
+    "tarfile",
+    "tokenize",
+}
+_IMPORT = re.compile(r"^\s*(?:import ([\w.]+)|from ([\w.]+) import (\([^)]*\)|.*))", re.MULTILINE)
 
 
-class Suite(NamedTuple):
-    """`texts` has the source of each file with slow tests, and `cpu_s` their measured times, both by path.
+@functools.cache
+def list_imports(text: str) -> frozenset[str]:
+    """Return the dotted names that a file imports. Those after `from ... import` may or may not be modules."""
+    names = set()
+    for plain, package, members in _IMPORT.findall(text):
+        names |= {plain or package, *(f"{package}.{member}" for member in re.findall(r"\w+", members))}
+    return frozenset(names)
 
-    `executed_by` has the test files that execute each source file, with the most useful first.
-    """
 
-    texts: Mapping[str, str]
-    cpu_s: Mapping[str, float]
-    settings: Mapping[str, Any]
-    executed_by: Mapping[str, Sequence[str]]
+def name_module(path: str) -> str:
+    return ".".join(PurePosixPath(path.removeprefix("src/")).with_suffix("").parts).removesuffix(".__init__")
 
-    def cost_of(self, files: Iterable[str]) -> float:
-        return sum(self.cpu_s[file] if file in self.cpu_s else self._estimate_cost(file) for file in files)
 
-    def _estimate_cost(self, file: str) -> float:
+@functools.cache
+def list_words(path: str) -> frozenset[str]:
+    """Return the words in the names of a file and its directories, without the endings of plurals."""
+    words = re.findall(r"[a-z0-9]+", str(PurePosixPath(path).with_suffix("")))
+    return frozenset(re.sub("e?s$|e$", "", word) for word in words if word not in ("src", "quorate", "test", "tests"))
+
+
+class Suite:
+    """`texts` has the source of each file with slow tests, and `cpu_s` their measured times, both by path."""
+
+    def __init__(self, texts: Mapping[str, str], cpu_s: Mapping[str, float], settings: Mapping[str, Any]) -> None:
+        self.texts = texts
+        self.cpu_s = cpu_s
+        self.settings = settings
+        self._word_counts = Counter(word for test in texts for word in list_words(test))
+
+    def estimate_cpu_s(self, file: str) -> float:
         has_processes = "/e2e/" in file or "mark.processes" in self.texts[file]
-        return UNMEASURED_PROCESSES_CPU_S if has_processes else UNMEASURED_CPU_S
+        return self.cpu_s.get(file, UNMEASURED_PROCESSES_CPU_S if has_processes else UNMEASURED_CPU_S)
 
     def list_always(self) -> list[str]:
         """Return the files and single tests of every run. Ends the program if the settings name a missing one."""
@@ -57,76 +92,82 @@ class Suite(NamedTuple):
             chosen += [name] if test else files
         return chosen
 
-    def split_into_shards(self) -> list[list[str]]:
-        """Return shard 0, which every run takes, and then shards of about equal cost with all other files."""
-        always = self.list_always()
-        groups: dict[str, list[str]] = {}
-        for file in sorted(self.texts.keys() - always):
-            folder = next((folder for folder in self.settings["together"] if file.startswith(folder)), file)
-            groups.setdefault(folder, []).append(file)
-        count = math.ceil(sum(map(self.cost_of, groups.values())) / self.settings["shard_cpu_s"])
-        shards: list[list[str]] = [[] for _ in range(max(1, count))]
-        for group in sorted(groups.values(), key=self.cost_of, reverse=True):
-            min(shards, key=self.cost_of).extend(group)
-        return [always, *shards]
-
     def find_tests_of(self, changed: Sequence[str], mutations: Sequence[Mapping[str, Any]]) -> list[str]:
         """Return the files that test the changed files. Each of those gets its first test before any gets a second."""
         rankings = []
         for path in changed:
             listed = [tests for start, tests in self.settings["tests_of"].items() if path.startswith(start)]
             guards = [row.get("test", "").partition("::")[0] for row in mutations if row["file"] == path]
-            tests = dict.fromkeys((path, *guards, *chain(*listed), *self._find_executing(path)))
+            tests = dict.fromkeys((path, *guards, *chain(*listed), *self._find_related(path)))
             rankings.append([test for test in tests if test in self.texts])
-        return self._take_in_turns(rankings)
-
-    def _find_executing(self, path: str) -> Sequence[str]:
-        """Return the recorded tests of a file. A new module, a table or C has none, and gets those of its package."""
-        if self.executed_by.get(path) or not path.startswith("src/"):
-            return self.executed_by.get(path, ())
-        for folder in PurePosixPath(path).parents:
-            rankings = [tests for source, tests in self.executed_by.items() if source.startswith(f"{folder}/")]
-            if any(rankings):
-                return self._take_in_turns(rankings)
-        return ()
-
-    def _take_in_turns(self, rankings: Sequence[Sequence[str]]) -> list[str]:
-        """Merge the rankings. Within a turn, the tests that cost least for each file that they serve come first."""
         merged: list[str] = []
         for turn in zip_longest(*rankings):
-            costs = {test: self.cost_of([test]) / turn.count(test) for test in turn if test in self.texts}
+            # Within a turn, the tests that cost least for each file that they serve come first.
+            costs = {test: self.estimate_cpu_s(test) / turn.count(test) for test in turn if test}
             merged += sorted(costs, key=costs.__getitem__)
         return list(dict.fromkeys(merged))
 
-    def split_by_budget(self, files: Sequence[str]) -> tuple[list[str], list[str]]:
-        """Return the files that fit into the time for changes, in the given order, and those that do not."""
-        taken: list[str] = []
-        left_out: list[str] = []
+    def _find_related(self, path: str) -> list[str]:
+        """Return the tests that import a file or, for the product's source, share words with its path. The rarer a
+        shared word is, the earlier they come."""
+        module = name_module(path)
+        words = list_words(path) if path.startswith("src/") else frozenset[str]()
+        scores = {}
+        for test, text in self.texts.items():
+            score = sum(
+                math.log(len(self.texts) / self._word_counts[word]) for word in sorted(words & list_words(test))
+            )
+            if score := score + IMPORT_SCORE * (module in list_imports(text)):
+                scores[test] = score
+        return sorted(scores, key=lambda test: (-scores[test], self.estimate_cpu_s(test)))[:RELATED_MAX]
+
+    def take_within(self, files: Iterable[str], cpu_s: float) -> list[str]:
+        """Return the files that fit into this time, in the given order."""
+        taken = []
         for file in files:
-            fits = self.cost_of([*taken, file]) <= self.settings["changed_cpu_s"]
-            (taken if fits else left_out).append(file)
-        return taken, left_out
+            if self.estimate_cpu_s(file) <= cpu_s:
+                taken.append(file)
+                cpu_s -= self.estimate_cpu_s(file)
+        return taken
+
+    def draw_files(self, taken: Iterable[str], seed: int) -> list[str]:
+        """Return some of the other files. The first is taken at any cost, or the longest ones would never run."""
+        files = sorted(self.texts.keys() - set(taken))
+        random.Random(seed).shuffle(files)
+        first = files[:1]
+        return first + self.take_within(files[1:], self.settings["drawn_cpu_s"] - sum(map(self.estimate_cpu_s, first)))
 
 
 def read_toml(name: str) -> dict[str, Any]:
     return tomllib.loads((ROOT / name).read_text(encoding="utf-8"))
 
 
+def read_texts(*patterns: str) -> dict[str, str]:
+    paths = sorted(path for pattern in patterns for path in ROOT.glob(pattern))
+    return {path.relative_to(ROOT).as_posix(): path.read_text(encoding="utf-8") for path in paths}
+
+
+def read_tests() -> dict[str, str]:
+    return read_texts("tests/**/test_*.py", "tests/**/*_test.py", "contracts/**/test_*.py", "contracts/**/*_test.py")
+
+
 def read_suite() -> Suite:
-    paths = (
-        path
-        for top in ("tests", "contracts")
-        for name in ("test_*.py", "*_test.py")
-        for path in (ROOT / top).rglob(name)
-    )
-    texts = {path.relative_to(ROOT).as_posix(): path.read_text(encoding="utf-8") for path in sorted(paths)}
     durations = json.loads((ROOT / "tests" / "durations.json").read_text())
     # tests/conftest.py refuses a slow test whose file lacks the name of the marker.
-    slow = {file: text for file, text in texts.items() if "mark.slow" in text}
+    slow = {file: text for file, text in read_tests().items() if "mark.slow" in text}
     measured = {file: times["slow"] for file, times in durations.items() if "slow" in times}
-    executed = json.loads((ROOT / "tests" / "executed.json").read_text())
-    executed_by = {source: [executed["tests"][place] for place in row] for source, row in executed["sources"].items()}
-    return Suite(slow, measured, read_toml("tests/ci.toml"), executed_by)
+    return Suite(slow, measured, read_toml("tests/ci.toml"))
+
+
+def select_for_interpreters(sources: Mapping[str, str], tests: Mapping[str, str]) -> list[str]:
+    """Return the tests that import a module which works with bytecode, pickles, syntax trees, imports or tar."""
+    modules = set()
+    for path, text in sources.items():
+        if path.endswith("/__init__.py"):  # these only import their names on demand, which every test does anyway
+            continue
+        if any(name.partition(".")[0] in INTERPRETER_MODULES for name in list_imports(text)):
+            modules.add(name_module(path))
+    return [test for test, text in tests.items() if modules & list_imports(text)]
 
 
 def git(*arguments: str) -> list[str]:
@@ -147,16 +188,15 @@ def list_changed_files() -> list[str]:
 
 
 def select_for_commit(suite: Suite, seed: int) -> list[str]:
-    always, *shards = suite.split_into_shards()
-    number = seed % len(shards) + 1
-    shard = shards[number - 1]
+    always = suite.list_always()
     related = suite.find_tests_of(list_changed_files(), read_toml("tests/mutations/table.toml")["mutations"])
-    taken, left_out = suite.split_by_budget([file for file in related if file not in always and file not in shard])
-    said = f"ci: shard {number} of {len(shards)}, and {len(taken)} files that test what has changed"
-    if left_out:
+    taken = suite.take_within((file for file in related if file not in always), suite.settings["changed_cpu_s"])
+    drawn = suite.draw_files([*always, *taken], seed)
+    files = {*taken, *drawn}
+    said = f"ci: {len(taken)} files that test what has changed, and {len(drawn)} drawn ones"
+    if left_out := [file for file in related if file not in files and file not in always]:
         said += f"; no time for {len(left_out)} more, beginning with {' '.join(left_out[:10])}"
     print(said, file=sys.stderr)
-    files = {*shard, *taken}
     return sorted(files | {name for name in always if name.partition("::")[0] not in files})
 
 
@@ -164,17 +204,15 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     choice = parser.add_mutually_exclusive_group(required=True)
     choice.add_argument("--commit", action="store_true")
+    choice.add_argument("--interpreter", action="store_true")
     choice.add_argument("--changed", action="store_true")
-    choice.add_argument("--shards", type=Path, metavar="DIR")
     given = parser.parse_args()
     if given.changed:
         print(*list_changed_files(), sep="\n")
-    elif given.commit:
-        print(*select_for_commit(read_suite(), int(os.environ.get("QUORATE_SEED", "0"))), sep="\n")
+    elif given.interpreter:
+        print(*select_for_interpreters(read_texts("src/**/*.py"), read_tests()), sep="\n")
     else:
-        given.shards.mkdir(parents=True)
-        for number, shard in enumerate(read_suite().split_into_shards()):
-            (given.shards / str(number)).write_text("\n".join(shard) + "\n")
+        print(*select_for_commit(read_suite(), int(os.environ.get("QUORATE_SEED", "0"))), sep="\n")
 
 
 if __name__ == "__main__":

@@ -96,7 +96,7 @@ def pytest_configure(config: pytest.Config) -> None:
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     for path in {item.path for item in items if item.get_closest_marker("slow")}:
-        if "mark.slow" not in path.read_text(encoding="utf-8"):  # no shard would have the file
+        if "mark.slow" not in path.read_text(encoding="utf-8"):  # `make test-slow` would not find the file
             raise pytest.UsageError(f"{path} has slow tests, so it must name `pytest.mark.slow` itself")
     _deselect_undrawn(config, items)
     if config.getoption("--reverse"):

@@ -102,4 +102,4 @@ def test_the_image_gets_all_that_the_wheel_needs() -> None:
 def test_ci_fetches_the_modules_of_each_go_program_beforehand() -> None:
     """A test has too little time for a download."""
     folders = {name_of(path.parent) for path in repository_files() if path.name == "go.sum"} - {"deploy/mldsa-key"}
-    assert folders - set(re.findall(r"go -C (\S+) mod download", (ROOT / ".ci" / "run").read_text())) == set()
+    assert folders - set(re.findall(r"go -C (\S+) mod download", (ROOT / ".ci" / "install").read_text())) == set()

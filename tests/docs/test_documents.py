@@ -176,7 +176,7 @@ def test_the_index_has_every_guide() -> None:
 
 
 def test_ci_runs_what_is_left_to_it() -> None:
-    script = (ROOT / ".ci" / "run").read_text()
+    script = "".join((ROOT / ".ci" / name).read_text() for name in ("run", "install"))
     assert [command for command in sorted(RUN_BY_CI) if command.startswith("make") and command not in script] == []
 
 

@@ -1,4 +1,4 @@
-"""A plugin of pytest that measures the CPU time of each test, with its fixtures and the processes that it starts.
+"""A plugin of pytest that measures the CPU and wall time of each test, with its fixtures and its processes.
 
 Each process of pytest appends one JSON line for each test to a file of its own, in the directory that
 QUORATE_TEST_TIMES names.
@@ -9,15 +9,15 @@ from __future__ import annotations
 import contextlib
 import json
 import os
+import time
 from collections.abc import Generator, Iterator
 from pathlib import Path
 
 import pytest
-from tests.support.execution_record.import_hook import GROUP_PREFIX
 
 FOLDER = os.environ["QUORATE_TEST_TIMES"]
 ACCOUNTING = Path("/sys/fs/cgroup/cpuacct")
-GROUP = ACCOUNTING / f"{GROUP_PREFIX}{os.getpid()}"
+GROUP = ACCOUNTING / f"quorate-tests-{os.getpid()}"
 """A node leaves the process that started it, so only a control group sees its time. Only root can make one."""
 
 
@@ -31,10 +31,12 @@ def read_cpu_s() -> float:
 @contextlib.contextmanager
 def measured(name: str, *, is_slow: bool) -> Iterator[None]:
     before_s = read_cpu_s()
+    began_s = time.monotonic()
     try:
         yield
     finally:
-        line = json.dumps({"name": name, "is_slow": is_slow, "cpu_s": round(read_cpu_s() - before_s, 4)})
+        times = {"cpu_s": round(read_cpu_s() - before_s, 4), "wall_s": round(time.monotonic() - began_s, 4)}
+        line = json.dumps({"name": name, "is_slow": is_slow, **times})
         with Path(FOLDER, f"{os.getpid()}.jsonl").open("a") as file:
             print(line, file=file)
 

@@ -107,7 +107,7 @@ async def test_a_panic_over_the_time_ends_the_engine(tmp_path: Path, start: str,
     assert words in str(process.failure())
 
 
-@pytest.mark.parametrize("file", [".ci/run", "docs/guides/machines/validators.md"])
+@pytest.mark.parametrize("file", [".ci/install", "docs/guides/machines/validators.md"])
 def test_one_version_is_pinned_everywhere(file: str) -> None:
     assert f"go install {PACKAGE}@v{VERSIONS['ed25519']}" in (ROOT / file).read_text()
 

@@ -26,11 +26,11 @@ cat "$n.txt"
 exit "$(cat "$n.status")"
 """
 PYTHON = """#!/bin/sh
-case "$2" in
---commit) printf 'always.py\\ndrawn.py\\n' ;;
---shards) mkdir "$3"; for n in $(seq 0 16); do echo "shard_$n.py" >"$3/$n"; done ;;
---changed | pip) ;;
-tests.*) echo "$2" >>scripts.txt ;;
+case "$1 $2" in
+*--commit) printf 'always.py\\ndrawn.py\\n' ;;
+*--interpreter) echo bytecode.py ;;
+*other_pythons.py*) cat pythons.txt 2>/dev/null || true ;;
+*--changed | *pip) ;;
 *) echo "$1" >>scripts.txt ;;
 esac
 """
@@ -52,9 +52,10 @@ def ci(folder: Path, *runs: tuple[int, str], arguments: str = "") -> subprocess.
         (folder / idle).chmod(0o755)
     (folder / ".venv/bin/python").write_text(PYTHON)
     (folder / ".venv/bin/python").chmod(0o755)
-    shutil.copy(ROOT / ".ci" / "run", folder / ".ci")
+    for name in ("run", "install"):
+        shutil.copy(ROOT / ".ci" / name, folder / ".ci")
     (folder / ".ci" / "packages").write_text("dpkg\n")  # which is there wherever packages are looked up
-    (folder / ".ci" / "bare").write_text('#!/bin/sh\nshift\nexec "$@" bare\n')
+    (folder / ".ci" / "bare").write_text('#!/bin/sh\necho "$1" >>bare.txt\nshift\nexec "$@" bare\n')
     (folder / ".ci" / "bare").chmod(0o755)
     (folder / "scripts" / "setup").write_text("")
     for number, (status, text) in enumerate(runs, 1):
@@ -134,48 +135,25 @@ def test_the_tests_that_lack_genuine_evidence_are_named(tmp_path: Path) -> None:
     assert (left_out, closing) == ("tests/test_chip.py::test_report", "9 passed, 0 failed, 1 skipped")
 
 
-def test_a_full_run_takes_every_shard_and_records_the_times(tmp_path: Path) -> None:
-    done = ci(tmp_path, *[(0, GOOD)] * 3, arguments="--all")
-    assert done.returncode == 0, done.stderr
-    files = [f"shard_{number}.py" for number in range(17)]
-    groups = [f"test-slow ARGS={' '.join(group)}" for group in (files[:15], files[15:])]
-    assert (tmp_path / "runs").read_text().splitlines() == ["test bare", *groups]
-    recorders = [
-        "tests.support.execution_record.instrument",
-        "scripts/record_durations.py",
-        "scripts/record_execution.py",
-    ]
-    assert (tmp_path / "scripts.txt").read_text().splitlines() == recorders
+@pytest.mark.parametrize(("arguments", "quick", "slow"), [("", "bytecode.py", "always.py drawn.py"), ("--all", "", "")])
+def test_a_full_run_takes_every_test_and_records_the_times(
+    tmp_path: Path, arguments: str, quick: str, slow: str
+) -> None:
+    (tmp_path / "pythons.txt").write_text("older\nnewer\n")
+    done = ci(tmp_path, *[(0, GOOD)] * 4, arguments=arguments)
+    assert done.stdout.splitlines()[-1] == "28 passed, 0 failed", done.stderr
+    others = [f"test ARGS=--quick {quick} bare"] * 2
+    assert (tmp_path / "runs").read_text().splitlines() == ["test bare", *others, f"test-slow ARGS={slow}"]
+    assert (tmp_path / "bare.txt").read_text().splitlines()[1:] == ["older", "newer"]
+    assert (tmp_path / "scripts.txt").exists() == bool(arguments)
 
 
-def test_a_full_run_goes_on_after_a_failed_shard_and_says_how_to_repeat_it(tmp_path: Path) -> None:
-    report = "FAILED shard_1.py::test_it - assert 3.1 < 2.0\nERROR shard_12.py"
-    done = ci(tmp_path, (0, GOOD), (1, report), (1, "no second chance"), (0, GOOD), arguments="--all")
-    assert done.returncode == 1
-    assert "resume it with: .ci/run --all 1 12 15 16\n" in done.stdout.rpartition("== shards 15 16")[2]
-    assert done.stderr.endswith("run them with: .ci/run --all 1 12\n")
+def test_a_failure_on_another_python_fails_the_run(tmp_path: Path) -> None:
+    (tmp_path / "pythons.txt").write_text("newer\n")
+    assert ci(tmp_path, (0, GOOD), (1, LATE), (0, GOOD), (0, GOOD)).returncode != 0
 
 
-@pytest.mark.parametrize("report", ["Killed", "FAILED shard_15.py::test_it\ntotal: 1 failed; some tests did not run"])
-def test_no_shard_of_a_group_passes_if_its_run_broke_off(tmp_path: Path, report: str) -> None:
-    done = ci(tmp_path, (0, GOOD), (0, GOOD), (2, report), (1, "no second chance"), arguments="--all")
-    assert done.stderr.endswith("run them with: .ci/run --all 15 16\n")
-
-
-def test_a_resumed_run_takes_and_claims_only_its_shards(tmp_path: Path) -> None:
-    (tmp_path / "build/ci/shards").mkdir(parents=True)
-    (tmp_path / "build/ci/shards/2").write_text("as_stored.py\n")
-    done = ci(tmp_path, (0, GOOD), arguments="--all 2")
-    assert (tmp_path / "runs").read_text() == "test-slow ARGS=as_stored.py\n"
-    assert done.stdout.splitlines()[-2].startswith("== shards 2 passed in ")
-
-
-def test_only_a_run_that_has_begun_can_be_resumed(tmp_path: Path) -> None:
-    done = ci(tmp_path, arguments="--all 2")
-    assert (done.returncode, done.stderr) == (2, "ci: no earlier run of --all has a shard 2\n")
-
-
-@pytest.mark.parametrize("arguments", ["--al", "2", "--all two"])
+@pytest.mark.parametrize("arguments", ["--al", "2", "--all 2"])
 def test_other_arguments_are_refused(tmp_path: Path, arguments: str) -> None:
     done = ci(tmp_path, arguments=arguments)
-    assert (done.returncode, done.stderr) == (2, "usage: .ci/run [--all [SHARD ...]]\n")
+    assert (done.returncode, done.stderr) == (2, "usage: .ci/run [--all]\n")
