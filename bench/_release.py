@@ -41,7 +41,8 @@ def side_by_side(folder: Path, providers: int) -> Iterator[tuple[Installation, I
 
 def extract_source(folder: Path, commit: str) -> Path:
     """Write the source of a commit below `folder`, and return the directory that has its packages."""
-    run("git", "-C", ROOT, "archive", "--prefix=release/", "-o", folder / "release.tar", commit, "src", "examples")
+    paths = "src", "examples", "pyproject.toml"  # the last one makes the demo look for the examples
+    run("git", "-C", ROOT, "archive", "--prefix=release/", "-o", folder / "release.tar", commit, *paths)
     run("tar", "-xf", folder / "release.tar", "-C", folder)
     return folder / "release" / "src"
 

@@ -11,6 +11,8 @@ from pathlib import Path
 
 import rattler
 
+from quorate.sockets.foreign_threads import wait_for_foreign_threads_at_exit
+
 VERSIONS = ("3.11", "3.12", "3.13", "3.14")
 FOLDER = Path(__file__).resolve().parent.parent / "build" / "pythons"
 
@@ -27,6 +29,7 @@ async def install_python(version: str) -> Path:
 
 
 def main() -> None:
+    wait_for_foreign_threads_at_exit()  # or one of rattler's threads may crash the interpreter while it ends
     running = f"{sys.version_info.major}.{sys.version_info.minor}"
     for version in VERSIONS:
         if version != running:
