@@ -89,9 +89,14 @@ def draw_expression(generator, symbol, depth):
     return first + "".join(draw_expression(generator, part[0], depth - 1) + part[2:] for part in rest)
 
 
+def cut_in_pandas(x, *arguments, **options):
+    """On a column of objects, NaN misleads pandas' binary search, which then puts 0 into the class (-900, -800]."""
+    return pd.cut(x.astype(float) if x.dtype == object else x, *arguments, **options)
+
+
 def compute(text, people, records):
     t = people.merge(records.assign(late=records.cost > 1), on="id", how="left")
-    cut = pd.cut if isinstance(t, pd.DataFrame) else qs.cut
+    cut = cut_in_pandas if isinstance(t, pd.DataFrame) else qs.cut
     return eval(text, {"t": t, "np": np, "cut": cut, "Counter": Counter, "defaultdict": defaultdict})
 
 
