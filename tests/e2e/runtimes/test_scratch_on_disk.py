@@ -94,9 +94,11 @@ for path in (".", "/tmp", "new", "new/inner", "new/file"):
 
 
 def test_the_copy_of_a_sparse_result_leaves_the_reserve_free(folder):
-    script = "import os\nopen('a', 'wb').truncate(2**31)\nos.link('a', 'b')"
-    reserve_bytes = shutil.disk_usage(folder).free - 1024 * MIB
-    done = run_script(script, folder, scratch_bytes=8 * MIB, output_bytes=2**33, reserve_bytes=reserve_bytes)
+    """Other tests use the same disk, so both the start and the copy are far from the reserve."""
+    free_bytes = min(shutil.disk_usage(folder).free, 16 * 1024 * MIB)
+    script = f"import os\nopen('a', 'wb').truncate({free_bytes})\nos.link('a', 'b')"
+    reserve_bytes = shutil.disk_usage(folder).free - free_bytes // 2
+    done = run_script(script, folder, scratch_bytes=8 * MIB, output_bytes=2**36, reserve_bytes=reserve_bytes)
     assert (done.status, done.files) == ("scratch_limit", ())
     assert {path.name: path.stat().st_size for path in folder.iterdir()} == {"a": 0}, "the copy stops before it writes"
 
