@@ -8,14 +8,11 @@
     run_tests.py --second-chance  the tests that failed last, if tests/flaky.toml lists all of them
     run_tests.py ARGUMENT ...     one plain run of pytest, if any argument is no path
 
-Each file belongs to one of three runs of pytest:
+Files wait in one queue, longest first, for the workers of one run of pytest. Tests marked `alone` check a time limit
+that the product promises, so they run last, one after another.
 
-1. Tests that only compute, on all cores.
-2. Files in a folder `e2e`, or marked `processes`. They often wait, so they run beside the first run.
-3. Files marked `alone`. They hold the machine to a clock, so they run last, one after another.
-
-Collecting the quick tests takes half as long as running them, and each process of a run collects all its files. So the
-first two groups of the quick tests are split into two halves instead, which run beside each other.
+Collecting the quick tests takes half as long as running them, and each worker collects all files of its run. So the
+quick tests are split into two halves instead, which run beside each other.
 
 The markers of a file are read from its text, because collecting all tests in each run would take minutes.
 """
@@ -40,17 +37,13 @@ ROOT = Path(__file__).resolve().parent.parent
 EVERYTHING = ["tests", "contracts"]
 CORES = min(4, len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1)
 PYTEST = (sys.executable, "-m", "pytest")
-NICE = ("nice", "-n", str(max(0, 5 - os.nice(0))))
-"""The priority of a jailed guest. With a higher one the first run would starve the guests of the second."""
 QUICK = "not slow"
 HALF = (*PYTEST, "--numprocesses=2", "--dist=loadfile") if CORES == 4 else PYTEST
 IMPORT_CPU_S = 0.1
 """What it takes to collect a file of tests."""
 RUNS = {
-    # Worksteal keeps the order of a file, so its fixtures are rarely made twice.
-    "computing": (*NICE, *PYTEST, f"--numprocesses={CORES}", "--dist=worksteal"),
-    # The tests of a file share a network, so each file stays in one process.
-    "processes": (*PYTEST, f"--numprocesses={CORES + 1}", "--dist=loadfile", "--no-loadscope-reorder"),
+    # Many tests wait for processes, so there are more workers than cores. The tests of a file share their fixtures.
+    "queue": (*PYTEST, f"--numprocesses={CORES + 2}", "--dist=loadfile", "--no-loadscope-reorder"),
     "alone": PYTEST,
     "first-half": HALF,
     "second-half": HALF,
@@ -69,11 +62,11 @@ def markers_of(file: Path) -> set[str]:
     return set(re.findall(r"pytest\.mark\.(\w+)", assignment[0] if assignment else ""))
 
 
-def run_of(file: Path) -> str:
-    markers = markers_of(file)
-    if "alone" in markers:
-        return "alone"
-    return "processes" if "processes" in markers or "e2e" in file.parts else "computing"
+def list_runs(file: Path) -> list[str]:
+    """Return the runs that may have tests in this file."""
+    if "alone" in markers_of(file):
+        return ["alone"]
+    return ["queue", "alone"] if "@pytest.mark.alone\n" in file.read_text(encoding="utf-8") else ["queue"]
 
 
 def files_below(path: Path) -> list[Path]:
@@ -104,7 +97,7 @@ def list_targets(paths: list[str], selection: str) -> list[tuple[Path, str]]:
 
 def split_in_half(files: list[Path]) -> dict[Path, str]:
     """Return the run of each file with quick tests. Neighbours stay together, because they import the same modules."""
-    costs = {file: IMPORT_CPU_S + seconds_of(file, "quick") for file in sorted(files) if run_of(file) != "alone"}
+    costs = {file: IMPORT_CPU_S + seconds_of(file, "quick") for file in sorted(files)}
     half = sum(costs.values()) / 2
     sums = zip(costs, itertools.accumulate(costs.values()), strict=True)
     return {file: "first-half" if cost <= half else "second-half" for file, cost in sums}
@@ -119,10 +112,11 @@ def planned(paths: list[str], selection: str) -> dict[str, list[str]]:
     targets = list_targets(paths, selection)
     halves = split_in_half([file for file, _ in targets]) if selection == QUICK else {}
     for file, argument in targets:
-        run = halves.get(file) or run_of(file)
-        # Runs that shared a cache would overwrite each other's list of failed tests.
-        options = (*plugins, "-o", f"cache_dir={CACHE / run}", "-m", selection)
-        commands.setdefault(run, [*RUNS[run], *options]).append(argument)
+        for run in [halves[file]] if halves else list_runs(file):
+            markers = " and ".join(filter(None, (selection, {"queue": "not alone", "alone": "alone"}.get(run))))
+            # Runs that shared a cache would overwrite each other's list of failed tests.
+            options = (*plugins, "-o", f"cache_dir={CACHE / run}", "-m", markers)
+            commands.setdefault(run, [*RUNS[run], *options]).append(argument)
     return commands
 
 
@@ -132,11 +126,11 @@ def run_all(commands: dict[str, list[str]], folder: Path) -> int:
     totals = folder / "totals"
     totals.touch()
     os.environ["QUORATE_TEST_TOTALS"] = str(totals)
-    computing = commands.get("computing") or commands.get("first-half", ["true"])
-    processes = commands.get("processes") or commands.get("second-half", ["true"])
+    main_run = commands.get("queue") or commands.get("first-half", ["true"])
+    other_half = commands.get("second-half", ["true"])
     alone = commands.get("alone", ["true"])
-    with (folder / "report").open("wb") as report, subprocess.Popen(processes, stdout=report, stderr=report) as beside:
-        first = subprocess.run(computing)
+    with (folder / "report").open("wb") as report, subprocess.Popen(other_half, stdout=report, stderr=report) as beside:
+        first = subprocess.run(main_run)
         follow(beside, folder / "report")
     status = worst(first.returncode, beside.returncode)
     if status <= FAILED:

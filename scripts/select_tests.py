@@ -78,8 +78,7 @@ class Suite:
         self._word_counts = Counter(word for test in texts for word in list_words(test))
 
     def estimate_cpu_s(self, file: str) -> float:
-        has_processes = "/e2e/" in file or "mark.processes" in self.texts[file]
-        return self.cpu_s.get(file, UNMEASURED_PROCESSES_CPU_S if has_processes else UNMEASURED_CPU_S)
+        return self.cpu_s.get(file, UNMEASURED_PROCESSES_CPU_S if "/e2e/" in file else UNMEASURED_CPU_S)
 
     def list_always(self) -> list[str]:
         """Return the files and single tests of every run. Ends the program if the settings name a missing one."""

@@ -27,8 +27,7 @@ from quorate.execute.runtimes.store import RuntimeStore
 IN_CI = os.environ.get("CI", "").lower() == "true"
 MARKERS = (
     "slow: is costly, or needs more than `make test` installs, so only `make test-slow` runs it",
-    "processes: a file that waits for real processes; every file in a folder `e2e` counts as one",
-    "alone: a file that holds the machine to a clock, so nothing runs beside it",
+    "alone: checks a time limit that the product promises, so nothing runs beside it; it must be slow too",
     "fresh: needs the fixtures of its module as no other test has used them, so they are made anew",
     "spoils: leaves the fixtures of its module unfit for other tests, so they are made anew after it",
     "drawn: a costly variant of a flow; without QUORATE_LONG, a run draws a third of a file's variants",
@@ -98,6 +97,9 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     for path in {item.path for item in items if item.get_closest_marker("slow")}:
         if "mark.slow" not in path.read_text(encoding="utf-8"):  # `make test-slow` would not find the file
             raise pytest.UsageError(f"{path} has slow tests, so it must name `pytest.mark.slow` itself")
+    for item in items:
+        if item.get_closest_marker("alone") and not item.get_closest_marker("slow"):
+            raise pytest.UsageError(f"{item.nodeid} must be marked slow, because quick tests never run alone")
     _deselect_undrawn(config, items)
     if config.getoption("--reverse"):
         items.reverse()

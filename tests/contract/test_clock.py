@@ -26,9 +26,9 @@ def test_times_are_whole_milliseconds(clock: Clock) -> None:
 def test_monotonic_time_never_goes_back_and_does_pass(clock: Clock) -> None:
     times = [clock.monotonic_ms() for _ in range(10_000)]
     assert times == sorted(times)
-    before = clock.monotonic_ms()
+    began_s, before = time.monotonic(), clock.monotonic_ms()
     time.sleep(0.02)
-    assert 15 <= clock.monotonic_ms() - before < 5_000
+    assert 15 <= clock.monotonic_ms() - before <= (time.monotonic() - began_s) * 1000 + 1
 
 
 def test_civil_time_is_utc_in_milliseconds(clock: Clock) -> None:

@@ -19,7 +19,7 @@ from quorate.adapters.transport.hubs import HubRoutes, SpokeRoutes
 from quorate.adapters.transport.key_names import Channel
 from quorate.adapters.transport.zenoh import ZenohTransport
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 
 async def test_a_hub_reopens_a_session_that_has_no_token_of_a_linked_hub(

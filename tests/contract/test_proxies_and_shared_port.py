@@ -27,7 +27,7 @@ from quorate.node.admission.shared_port import SharedPort
 from quorate.sockets import https_proxy
 from quorate.sockets.https_proxy import Proxy, connect, find_proxy
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 FIRST, SECOND = "http://127.0.0.1:1001", "127.0.0.1:1002"
 EXEMPTIONS = ["*", "x,*", "hub.test", ".hub.test", "HUB.test.", "ub.test", "*.hub.test", "x , a.hub.test", "2.7"]

@@ -10,7 +10,7 @@ from tests.support.transport.meshes import HUBS, HubMesh, ZenohMesh, node, start
 from quorate.adapters.transport import mesh_base
 from quorate.adapters.transport.zenoh import ZenohTransport
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 
 @pytest.mark.parametrize("kind", [ZenohMesh, HubMesh])

@@ -40,7 +40,7 @@ from quorate.crypto.pair_keys import SEALED, PairKeys
 from quorate.errors import BadSignature, InvalidField
 from quorate.model.units import Digest, Millis, NodeId
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 KEYS = KeyNames.of(NETWORK_ID)
 DIGEST = Digest(bytes(32))

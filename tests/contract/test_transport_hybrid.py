@@ -17,7 +17,7 @@ from quorate.adapters.transport.session_options import peer_options
 from quorate.adapters.transport.zenoh import ZenohTransport
 from quorate.model.market.discovery import REPLY_BYTES_MAX
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 TOPIC = "1/2/3/4"
 

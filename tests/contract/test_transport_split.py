@@ -20,7 +20,7 @@ from tests.support.transport.meshes import ZenohMesh, node, nodes, started, unti
 from quorate.adapters.transport import direct_mesh
 from quorate.adapters.transport.zenoh import ZenohTransport
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 LOOPBACK = "127.0.0.1"
 

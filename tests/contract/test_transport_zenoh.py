@@ -30,7 +30,7 @@ from quorate.crypto.wrapping import SealKey
 from quorate.errors import BadSignature, InvalidField, PortTaken, QuorateError, UnreadableFile, WorldError
 from quorate.model.units import DAY_MS, Digest, Millis, NodeId
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 STRANGER_GIVEN_UP_S = 1.0
 """Longer than several rounds of connecting, so that a stranger who could get in would be in."""
@@ -404,6 +404,7 @@ async def test_a_killed_process_is_missed_and_found_again(
         await until(lambda: node(1) not in opened[0].peers(), 2)
 
 
+@pytest.mark.alone
 async def test_a_listener_that_was_killed_is_dialled_again(
     mesh: ZenohMesh, opened: list[ZenohTransport], processes: list[Process], tmp_path: Path
 ) -> None:
@@ -431,6 +432,7 @@ async def test_gossip_finds_those_who_are_not_listed(mesh: ZenohMesh, opened: li
     await until(lambda: all(transport.peers() == everyone - {node(n)} for n, transport in enumerate(opened)))
 
 
+@pytest.mark.alone
 async def test_a_stopped_peer_holds_up_nobody(
     mesh: ZenohMesh, opened: list[ZenohTransport], processes: list[Process], tmp_path: Path
 ) -> None:
@@ -463,6 +465,7 @@ async def test_a_stopped_peer_holds_up_nobody(
     await asyncio.wait_for(answers(), 20)
 
 
+@pytest.mark.alone
 async def test_closing_does_not_wait_for_a_stopped_peer(
     mesh: ZenohMesh, processes: list[Process], tmp_path: Path
 ) -> None:

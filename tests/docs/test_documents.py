@@ -39,8 +39,6 @@ from tests.support.repository import ROOT, name_of, repository_files
 from quorate.execute.functions.added.names import names_one_model
 from quorate.execute.functions.catalogue import models_of
 
-pytestmark = pytest.mark.processes
-
 RUN_BY_CI = frozenset({"make test", "make test-slow", "make check", ".ci/run"})
 RUN_HERE = {"console", "python"}
 NEVER = {"sh", "bash", "shell", "zsh", "pycon", "doctest"}  # kinds that would slip past the test

@@ -18,8 +18,6 @@ from tests.support.repository import ROOT
 
 from quorate.cli.command_tree import app
 
-pytestmark = pytest.mark.processes
-
 README = (ROOT / "README.md").read_text(encoding="utf-8")
 TIMEOUT_S = 600
 INSTALLATION = {". .venv/bin/activate", 'pip install -e "${CLONE}[models]"'}

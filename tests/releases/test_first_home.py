@@ -34,7 +34,7 @@ from quorate.legacy.job_rows import LEFT_OPEN
 from quorate.node.deployment import control, localnet
 from quorate.receipt import verify
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 FIRST = Path(__file__).with_name("0.1.0")
 SAID = json.loads((FIRST / "said.json").read_text())

@@ -15,7 +15,7 @@ from quorate.legacy.stores import OldStore
 from quorate.legacy.values import Genesis
 from quorate.model.serialization.codec import decode
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 LEDGERS = Path(__file__).with_name("0.1.0") / "ledgers.cbor.xz"
 

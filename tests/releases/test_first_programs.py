@@ -26,7 +26,7 @@ from quorate.model.serialization.codec import decode
 from quorate.node.deployment import localnet
 from quorate.node.roles.requester.views import marked
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 DOUBLE = "from mhr import export\n\n@export\ndef double(n: int) -> int:\n    return 2 * n\n"
 

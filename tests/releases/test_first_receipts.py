@@ -13,7 +13,7 @@ import pytest
 
 from quorate.receipt.verify import check_json
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 FIRST = Path(__file__).with_name("0.1.0")
 SAID = json.loads((FIRST / "said.json").read_text())

@@ -21,7 +21,7 @@ from quorate.products.clauses.audit.zips import unzipped, zipped
 from quorate.products.clauses.rules.log_entries import file_name
 from quorate.texts.strict_parsers import json_bytes
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 OTHER_VERSION, INVALID = 49, 12
 FILES = {"receipts/channel.json": "escrow", "service_receipts/plain.json": "seats", "verified/note.json": "spent"}

@@ -19,7 +19,7 @@ from quorate.model.sentences.frozen_sentences import OPTION_SENTENCES, SENTENCES
 from quorate.privacy.tiers import TIERS
 from quorate.verify.methods import METHODS
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 WITH_VERDICTS = list_releases("verified/cases.json")
 SENT = ("constructor", "calldata")

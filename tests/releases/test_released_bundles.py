@@ -24,7 +24,7 @@ from tests.support.terminal import cli_for
 from quorate.bundle.format import decode_recipe
 from quorate.bundle.job_values import build_lock
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 RELEASES = Path(__file__).parent
 BUNDLES = {

@@ -14,7 +14,7 @@ from quorate.execute.engine import RELEASED_ENGINE, UNRELEASED
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.wasm import engine_fingerprint
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 PINNED = json.loads((Path(__file__).parent / "0.2.0/execution/pinned.json").read_text())
 WORKER = """import runpy, sys

@@ -7,7 +7,7 @@ from tests.releases.frozen.files import RELEASES, list_releases, read_json
 from tests.releases.frozen.homes import unpack
 from tests.support.programs.projects import open_author
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 
 @pytest.mark.parametrize("release", list_releases("environment/said.json"))

@@ -35,8 +35,6 @@ from quorate.model.program import NATIVE
 from quorate.model.serialization.codec import decode
 from quorate.model.units import MIB
 
-pytestmark = pytest.mark.processes
-
 RELEASES = Path(__file__).parent
 FROZEN = sorted(path.parts[-3] for path in RELEASES.glob("*/execution/jobs.msgpack.xz"))
 FUNCTION_JOBS = ("native call", "native chunks")

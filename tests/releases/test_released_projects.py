@@ -20,7 +20,6 @@ from quorate.files.user_cache import cache_folder
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.processes,
     pytest.mark.parametrize("release", list_releases("project/said.json")),
 ]
 

@@ -15,7 +15,7 @@ from quorate.model.units import Digest
 from quorate.verify.stark import system
 from quorate.verify.stark.network_system import load_network_system
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 PINNED = sorted(Path(__file__).parent.glob("*/execution/pinned.json"))
 PROGRAM = assemble(".memory 64\n.func answer() -> 1\nPUSH 42\nRET\n")

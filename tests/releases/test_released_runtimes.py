@@ -26,7 +26,7 @@ from quorate.model.units import MIB
 from quorate.node.roles.provider.runtime_recompiler import recompile_runtimes
 from quorate.products.services.runtime.machine import HARNESS
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 PINNED_FILES = sorted(Path(__file__).parent.glob("*/execution/pinned.json"))
 PINNED = json.loads((Path(__file__).parent / "0.2.0/execution/pinned.json").read_text())

@@ -22,7 +22,7 @@ from quorate import __version__
 from quorate.home.home_format import TODAY, format_of
 from quorate.node.deployment.backup import lacks_of, restore_backup
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 HERE = Path(__file__).parent
 FROZEN = HERE / "0.2.0" / "home"

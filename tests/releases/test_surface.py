@@ -22,7 +22,7 @@ from quorate.api.graphql.schema import schema_text
 from quorate.api.openapi import document
 from quorate.model.protocols import NEWEST, RULES
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 FROZEN = tuple(list_releases())
 SHARING_A_REPLAY = (FROZEN[:1], FROZEN[1:]) if LARGE else (FROZEN,)

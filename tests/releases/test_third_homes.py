@@ -44,7 +44,7 @@ from quorate.home.home_format import TODAY, format_of
 from quorate.model.protocols import NEWEST
 from quorate.node.deployment import control
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 LEDGERS = {
     "local": "local/sequencer",

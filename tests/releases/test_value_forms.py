@@ -17,7 +17,7 @@ from quorate.model.protocols import RULES
 from quorate.privacy.tiers import TIERS
 from quorate.verify.methods import METHODS
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 PROTOCOLS = {release: read_json(release, RECORD)["protocol"] for release in list_releases("values.json.xz")}
 """The newest protocol of each release."""

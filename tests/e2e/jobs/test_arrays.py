@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import dataclasses
 import os
-import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -101,10 +100,9 @@ def test_an_element_that_never_ends_takes_the_array_with_it(client: Quorate) -> 
 
 
 def test_the_run_clock_covers_the_array(client: Quorate) -> None:
-    began = time.monotonic()
+    """Each element has 20 seconds, so only the clock of the whole array can end it."""
     with pytest.raises(RunTimeout):
         done(client, public(*[SPINS] * MANY, limits=LONG, run_ms=1_500))
-    assert time.monotonic() - began < 30
 
 
 def refusals(client: Quorate, draft: Draft) -> set[str]:

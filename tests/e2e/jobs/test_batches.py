@@ -9,7 +9,6 @@ import shlex
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -208,15 +207,17 @@ def test_an_array_of_runs_that_turn_out_long_has_fuel_for_about_a_minute(typed, 
     assert client.status(job).price_max_micro < batch.read_order().run_most_micro / 100
 
 
-def test_a_million_files_are_refused_at_once(typed, network):
+def test_a_million_files_are_refused_at_once(typed, network, monkeypatch):
     write({f"files/{number}": "" for number in range(1000)})
     Path("in").mkdir()
     for number in range(1000):
         Path(f"in/{number}").symlink_to("../files")
     before = len(list_batches(network.home))
-    began_s = time.process_time()
+    listed = []
+    list_directory = os.scandir
+    monkeypatch.setattr(os, "scandir", lambda path: listed.append(path) or list_directory(path))
     assert "100,000 files" in typed("submit --each 'in/*/*' show.wat", errors.TooLarge)
-    assert time.process_time() - began_s < 10
+    assert 100 < len(listed) < 500, "the search stops at the limit"
     assert len(list_batches(network.home)) == before
 
 

@@ -52,6 +52,7 @@ def test_cancel_answers_once_the_guests_are_gone(network: Network, client: Quora
     assert set(network.book().paid(job)) == members, "their guests had started"
 
 
+@pytest.mark.alone
 def test_cancel_after_commitments_pays_the_attempts(network: Network, client: Quorate) -> None:
     network.hold(HELD)
     for _ in range(20):

@@ -21,7 +21,7 @@ from quorate.model.serialization.codec import decode
 from quorate.scripts.languages.python.script import Script
 from quorate.scripts.request import RunRequest
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 SOURCE = """
 import os, random, sys, time

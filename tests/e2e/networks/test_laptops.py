@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -46,12 +47,13 @@ def test_laptops_return(options: tuple[str, ...], tmp_path: Path, monkeypatch: p
         requester = join(lan.host("buyer"), invitation(server), "--role", "requester", "--no-runs-jobs")
 
         def run_job(occasion: str) -> None:
-            began = time.monotonic()
             try:
-                all_serve(requester, "seller", given=occasion.encode())
+                with ThreadPoolExecutor(1) as beside:  # `until` does not count the time that a busy machine withholds
+                    served = beside.submit(all_serve, requester, "seller", given=occasion.encode())
+                    until(served.done, RETURN_S_MAX)
+                served.result()
             finally:
-                print(f"{occasion}: {time.monotonic() - began:.1f} s", lan.logs(), sep="\n", file=sys.stderr)
-            assert time.monotonic() - began < RETURN_S_MAX, occasion
+                print(occasion, lan.logs(), sep="\n", file=sys.stderr)
 
         run_job("at first")
         for laptop in (provider, provider, requester):

@@ -35,7 +35,6 @@ from quorate.model.units import DAY_MS
 from quorate.receipt.verify import check
 
 pytestmark = [
-    pytest.mark.processes,
     pytest.mark.skipif(bool(lacking()), reason=lacking()),
     pytest.mark.skipif(not has_commit(SECOND), reason="needs the whole history: git fetch --unshallow"),
     pytest.mark.slow,

@@ -66,6 +66,7 @@ def test_its_owner_runs_jobs_there_for_nothing(sites: Path) -> None:
         assert [(job.proof, job.paid_micro) for job in owner.list(5)] == [("own", 0)]
 
 
+@pytest.mark.alone
 def test_the_node_answers_within_a_second_while_hostile_calls_run(sites: Path) -> None:
     answer(sites / "b", "function", "add", "gullible")
     limits = AskedLimits(memory_bytes=256 * MIB, fuel=5 * 10**9, run_ms=60_000)

@@ -19,7 +19,7 @@ from quorate.execute.starter_packing import STARTER
 from quorate.model.runs.workspace import RunFile, RunInput
 from quorate.model.serialization.codec import decode
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 each_runtime = pytest.mark.parametrize("runtime", ["python-small", "python"])
 

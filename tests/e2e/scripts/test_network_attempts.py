@@ -15,7 +15,7 @@ from tests.support.programs.runtimes import needs_runtime, runtimes_visible
 import quorate
 from quorate.errors import UnsentFiles
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 FALLS_BACK = """
 import os, urllib.request

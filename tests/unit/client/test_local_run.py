@@ -32,7 +32,7 @@ from quorate.client.results.result_files import save_files
 from quorate.errors import InvalidField, RunTimeout
 from quorate.scripts.languages.python.unsupported_calls import advice_for
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(autouse=True)

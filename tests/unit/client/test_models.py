@@ -33,7 +33,7 @@ from quorate.model.runs.tensors import NUMBER_BYTES
 from quorate.model.runs.trap import RunStatus
 from quorate.policy.facts import job_facts
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 
 def saved(save: Any, *arrays: Any, **named: Any) -> bytes:

@@ -40,7 +40,7 @@ from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.reference import evaluate
 from quorate.privacy.tiers import tier_called
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(autouse=True)

@@ -19,7 +19,7 @@ from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 from quorate.model.runs.trap import RunStatus, common_failure, is_votable
 from quorate.model.units import MIB
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes, NEEDS_JAIL]
+pytestmark = [pytest.mark.slow, NEEDS_JAIL]
 
 # Makes a file, and gives it a size of 2 MiB.
 WRITES = wat_to_wasm(

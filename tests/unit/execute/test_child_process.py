@@ -16,8 +16,6 @@ from quorate.execute.child_process import ENVIRONMENT_DEFAULT, PYTHON, Channel, 
 from quorate.execute.models import selftest
 from quorate.model.units import MIB
 
-pytestmark = pytest.mark.processes
-
 on_each_loop = pytest.mark.parametrize("run", [asyncio.run, uvloop.run], ids=["asyncio", "uvloop"])
 SILENT = (*PYTHON, "-S", "-c", "import os, signal; os.write(0, b'.'); signal.pause()")
 

@@ -25,7 +25,7 @@ from quorate.model.job_parts.dataset import BLOCK_BYTES
 from quorate.model.runs.workspace import NO_WORKSPACE
 from quorate.privacy.claims import bucket
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 MODULE = wat_to_wasm(PEEK)
 LARGE = noise((BLOCKS_KEPT + 1) * BLOCK_BYTES)

@@ -33,7 +33,7 @@ from quorate.model.runs.workspace import RunFile, Workspace
 from quorate.node.roles.provider.functions import FunctionStore, SoldFunctions, model_named
 from quorate_functions.classify import MODEL
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 SETTINGS = PoolSettings(slots=2, warm=0)
 PACKAGE = """

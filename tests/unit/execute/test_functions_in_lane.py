@@ -31,7 +31,7 @@ from quorate.execute.warm_workers.templates import ForkedProcess
 from quorate.model.units import MIB
 from quorate.node.roles.provider import available_memory
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 SETTINGS = PoolSettings(slots=2, warm=0)
 NAME = f"obedient-{os.getpid()}"

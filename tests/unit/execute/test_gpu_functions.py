@@ -21,7 +21,7 @@ from quorate.execute.warm_workers.engine import WithWarmWorkers
 from quorate.model.offer import GPU_JAIL
 from quorate.node.roles.provider.functions import FunctionStore, SoldFunctions
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 PACKAGE = """
 import fcntl, mmap, os, socket, termios

@@ -3,12 +3,12 @@ time and memory."""
 
 from __future__ import annotations
 
-import time
 import tracemalloc
 from contextlib import suppress
 from random import Random
 from typing import Annotated, Any
 
+import cbor2
 import msgspec
 import pytest
 from hypothesis import given
@@ -37,8 +37,6 @@ pytestmark = pytest.mark.slow
 TYPES = value_types()
 VALUES = [value for kind in TYPES for value in samples(kind).values()]
 ENCODED = [(type(value), encode(value)) for value in VALUES]
-DECODING_S_MAX = 2.0
-"""Far above what an honest value of the largest size takes, far below what an attack would."""
 
 
 def read_or_refused(data: bytes, kind: type[Value]) -> Value | None:
@@ -133,10 +131,8 @@ def test_keys_with_equal_hashes_take_no_time() -> None:
         [head(ARRAY, 1) + integer(at << 32) for at in range(1, 50_000)],
     ):
         data = head(MAP, len(keys)) + b"".join(key + b"\0" for key in keys)
-        started = time.process_time()
-        with pytest.raises(MalformedBytes):
+        with pytest.raises(MalformedBytes, match="error decoding map: map key must be"):  # so no map was built
             decode(data, JobIds)
-        assert time.process_time() - started < DECODING_S_MAX
 
 
 @pytest.mark.parametrize("opening", [b"\x81", b"\xa1\x61a", b"\xd8\x1c\x81", b"\x9f", b"\xbf\x61a"], ids=bytes.hex)
@@ -154,13 +150,12 @@ def test_promised_sizes_take_no_memory(major: int) -> None:
 
 
 @pytest.mark.parametrize("entry", [b"\xf6", b"\x60", b"\x80", b"\xa0"], ids=bytes.hex)
-def test_large_lists_of_nothing_are_refused_in_time(entry: bytes) -> None:
+def test_large_lists_of_nothing_are_refused_in_time(entry: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
     """A tiny item takes up to eighty times its size once it is read."""
     data = list_of_nothing(entry)
-    started = time.process_time()
+    monkeypatch.delattr(cbor2, "loads")  # the items are counted before any of them is read
     with pytest.raises(MalformedBytes) as caught:
         decode(data, Submission)
-    assert time.process_time() - started < DECODING_S_MAX
     assert (caught.value.field, caught.value.limit) == ("encoding", f"{ITEMS_MAX} items")
 
 

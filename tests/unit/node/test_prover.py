@@ -17,7 +17,7 @@ from quorate.node.prover_process import ProofOrder, answer_to
 from quorate.node.roles.provider.prover_processes import ProverProcesses
 from quorate.verify.stark.system import ProofSystem, shipped
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 
 def test_only_a_self_test_that_has_passed_is_remembered(tmp_path: Path) -> None:

@@ -17,7 +17,7 @@ from quorate.files.keys import read_secret
 from quorate.node.deployment.sealed_key import NODE_KEY, key_facts, seal_node_key
 
 __all__ = ["home"]
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture

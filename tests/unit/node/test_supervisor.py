@@ -24,7 +24,7 @@ from quorate.home.processes import (
 )
 from quorate.node.deployment.supervisor import PAUSE_S_MAX, PAUSE_S_MIN, STABLE_S, how_ended, next_pause_s
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture

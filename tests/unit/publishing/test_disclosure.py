@@ -2,7 +2,6 @@
 
 import os
 import subprocess
-import time
 from pathlib import Path
 
 import pytest
@@ -173,9 +172,8 @@ def test_a_reference_or_a_placeholder_is_no_secret(text):
 
 @pytest.mark.parametrize("part", [b"token=", b"pass = '", b"://a:" + b"{" * 1900 + b"}@a", b"-----BEGIN A"], ids=len)
 def test_repeated_beginnings_take_little_time(part):
-    started = time.process_time()
-    describe_secret(part * (200_000 // len(part)))
-    assert time.process_time() - started < 2
+    """A search that went over the rest again from each beginning would take hours."""
+    assert describe_secret(part * (4_000_000 // len(part))) == describe_secret(part * 3)
 
 
 def test_an_untracked_file_of_the_same_repository_is_not_said_to_be_outside(monkeypatch):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
 import runpy
@@ -59,7 +60,9 @@ def checkout(folder: Path) -> None:
 def run(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
     command = [sys.executable, str(folder / SCRIPT), *arguments]
     plugins = {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTEST_PLUGINS": "xdist.plugin"}  # others only cost time
-    variables = {name: value for name, value in os.environ.items() if not name.startswith("QUORATE_TEST_")}
+    variables = {
+        name: value for name, value in os.environ.items() if not name.startswith(("QUORATE_TEST_", "PYTEST_XDIST_"))
+    }
     return subprocess.run(command, cwd=folder, env=variables | plugins, capture_output=True, text=True, timeout=HUNG_S)
 
 
@@ -70,10 +73,20 @@ def test_every_test_runs_once_and_one_failure_fails_the_whole(tmp_path: Path) ->
     assert done.returncode == 1, done.stdout + done.stderr
     lines = done.stdout.splitlines()
     assert re.fullmatch(r"total: 9 passed, 2 failed in \d+ s", lines[-1]), done.stdout
-    assert "too late" in done.stdout, "the report of the second run is shown"
+    assert "too late" in done.stdout
     again = run(tmp_path, "--second-chance")
     assert again.returncode == 1
     assert "does not list tests/e2e/test_kills.py::test_clock, tests/unit/test_sums.py::test_wrong" in again.stdout
+
+
+def test_the_longest_file_is_first_in_the_queue(tmp_path: Path) -> None:
+    checkout(tmp_path)
+    durations = '{"tests/world/test_long.py": {"slow": 1, "wall": 9}, "tests/e2e/test_network.py": {"slow": 5}}'
+    (tmp_path / "tests/durations.json").write_text(durations)
+    with contextlib.chdir(tmp_path):
+        commands = runpy.run_path(str(tmp_path / SCRIPT))["planned"](["tests"], "slow")
+    assert commands["queue"][-2:] == ["tests/world/test_long.py", "tests/e2e/test_network.py"]
+    assert commands["alone"][-1] == "tests/e2e/jobs/test_limits.py"
 
 
 def test_the_quick_tests_are_two_halves(tmp_path: Path) -> None:
@@ -81,7 +94,7 @@ def test_the_quick_tests_are_two_halves(tmp_path: Path) -> None:
     (tmp_path / "waiting").touch()
     done = run(tmp_path)
     assert done.returncode == 1
-    assert done.stdout.count("test session starts") == 2
+    assert done.stdout.count("test session starts") == 2, "the report of the second half is shown too"
     assert done.stdout.splitlines()[-1].startswith("total: 5 passed, 1 failed in")
 
 
@@ -102,7 +115,7 @@ def test_the_slow_tests_can_be_chosen_by_file_and_by_name(tmp_path: Path) -> Non
 def test_a_run_that_is_killed_fails_the_whole_without_a_second_chance(tmp_path: Path) -> None:
     checkout(tmp_path)
     (tmp_path / "tests" / "e2e" / "test_busy.py").write_text(TOO_BUSY_ONCE)
-    (tmp_path / "conftest.py").write_text("import os, sys\nif '--dist=worksteal' in sys.argv: os.kill(os.getpid(), 9)")
+    (tmp_path / "conftest.py").write_text("import os, sys\nif '--dist=loadfile' in sys.argv: os.kill(os.getpid(), 9)")
     done = run(tmp_path, "tests")
     assert done.returncode == 128 + 9
     assert done.stdout.endswith("; some tests did not run\n")
@@ -158,8 +171,23 @@ def test_arguments_make_one_plain_run(tmp_path: Path) -> None:
     assert "total:" not in done.stdout
 
 
-def test_a_file_that_runs_apart_says_so_where_the_runner_reads_it() -> None:
+def test_a_single_test_can_run_alone_after_the_rest_of_its_file(tmp_path: Path) -> None:
+    checkout(tmp_path)
+    lines = [
+        "import os, pytest",
+        "@pytest.mark.alone",
+        "def test_first(): assert 'PYTEST_XDIST_WORKER' not in os.environ",
+    ]
+    lines += ["def test_second(): assert 'PYTEST_XDIST_WORKER' in os.environ"]
+    (tmp_path / "tests/unit/test_mixed.py").write_text("\n".join(lines))
+    done = run(tmp_path, "tests/unit/test_mixed.py")
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "total: 2 passed in" in done.stdout
+
+
+def test_the_runner_finds_each_test_that_runs_alone() -> None:
+    """The queue leaves such a test out, so it would never run if its marker were written in another way."""
     script = runpy.run_path(str(ROOT / SCRIPT))
     for file in set(script["files_below"](ROOT / "tests")) - {Path(__file__)}:
-        named = set(re.findall(r"pytest\.mark\.(alone|processes)", file.read_text()))
-        assert named <= script["markers_of"](file), f"{file}: put the marker into `pytestmark`"
+        if "mark.alone" in file.read_text():
+            assert "alone" in script["list_runs"](file), f"{file}: use a plain decorator, or `pytestmark`"

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import signal
 import threading
-import time
 from functools import cache
 from random import Random
 from typing import Any
@@ -21,7 +20,7 @@ from quorate.language.assembler import assemble
 from quorate.language.host import Call
 from quorate.model.contracts.stark import CLASSES, PROOF_BYTES_MAX, StarkProof, StarkStatement
 from quorate.model.units import MIB
-from quorate.verify.stark import wire
+from quorate.verify.stark import wasmtime_sandbox, wire
 from quorate.verify.stark.limits import ProverLimits
 from quorate.verify.stark.statements import build_argument, format_statement
 from quorate.verify.stark.system import HIDDEN_ROWS_MAX, Hidden, shipped
@@ -221,16 +220,22 @@ def test_proving_ends_at_its_limits(native: bool) -> None:
 
 
 @pytest.mark.slow
-def test_ctrl_c_ends_the_prover() -> None:
+def test_ctrl_c_ends_the_prover(monkeypatch: pytest.MonkeyPatch) -> None:
     good()  # compiles
-    threads, began = threading.active_count(), time.process_time()
+    threads, responses = threading.active_count(), []
     key = threading.Timer(0.3, os.kill, (os.getpid(), signal.SIGINT))
-    key.start()
+    run_with_watchdog = wasmtime_sandbox.run_with_watchdog
+
+    def interrupt_soon(prove, *others):
+        key.start()
+        return run_with_watchdog(lambda: responses.append(prove()), *others)
+
+    monkeypatch.setattr(wasmtime_sandbox, "run_with_watchdog", interrupt_soon)
     with pytest.raises(KeyboardInterrupt):
         shipped().prove(PROGRAM, CALL, TERMS._replace(rows=262_144), ProverLimits(native=False))
     key.join()
     assert threading.active_count() <= threads
-    assert time.process_time() - began < 5, "the whole proof takes far longer"
+    assert not responses, "the prover went on to its end"
 
 
 @pytest.mark.slow

@@ -8,7 +8,7 @@ from tests.support.programs.native import native_visible
 
 from quorate.execute.functions.catalogue import catalogue
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 
 @pytest.mark.timeout(600)

@@ -35,7 +35,7 @@ from quorate.execute.warm_workers.engine import WithWarmWorkers
 from quorate.model.runs.tensors import NUMBER_BYTES
 from quorate.model.units import MIB
 
-pytestmark = [pytest.mark.slow, pytest.mark.processes]
+pytestmark = pytest.mark.slow
 
 SETTINGS = PoolSettings(slots=2, warm=0)
 

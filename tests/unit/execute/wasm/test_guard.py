@@ -1,10 +1,10 @@
 """The guard reads hostile bytes: it must refuse in typed errors, quickly, and accept what compilers really make."""
 
 import random
-import time
 from pathlib import Path
 
 import pytest
+from tests.support.call_count import count_calls
 
 from quorate.errors import MalformedModule, NotWasm, TooLarge, UserError
 from quorate.execute.wasm.compile_limits import CONTRACTS, FIRST, GuardLimits, inspect
@@ -178,6 +178,4 @@ def test_a_megabyte_of_code_is_walked_quickly():
     plain = b"\x41\x01\x41\x02\x6a\x1a" * 40_000
     module = module_with(plain + b"\x02\x40\x0b" * 5_000)
     limits = GuardLimits(body_bytes=2**20)
-    before = time.process_time()
-    inspect(module, limits)
-    assert time.process_time() - before < 0.5
+    assert count_calls(lambda: inspect(module, limits)) < 4 * 40_000, "plain instructions are not read one by one"

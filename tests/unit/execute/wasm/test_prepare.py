@@ -30,7 +30,6 @@ from quorate.model.runs.trap import RunStatus
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.processes,
     pytest.mark.skipif(
         bool(worker_jail.missing(worker_jail.layers())) or not worker_jail.machine_name(),
         reason="this machine cannot jail workers",
