@@ -6,7 +6,7 @@
     run_tests.py --slow PATH ...  the slow tests below these paths, or with these ids
     run_tests.py PATH ...         all tests below these paths
     run_tests.py --second-chance  the tests that failed last, if tests/flaky.toml lists all of them
-    run_tests.py ARGUMENT ...     one plain run of pytest, if any argument is no path
+    run_tests.py ARGUMENT ...     one plain run of pytest, if any argument is an option of pytest
 
 Files wait in one queue, longest first, for the workers of one run of pytest. Tests marked `alone` check a time limit
 that the product promises, so they run last, one after another.
@@ -38,6 +38,7 @@ EVERYTHING = ["tests", "contracts"]
 CORES = min(4, len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1)
 PYTEST = (sys.executable, "-m", "pytest")
 QUICK = "not slow"
+SELECTIONS = {"--quick": QUICK, "--slow": "slow"}
 HALF = (*PYTEST, "--numprocesses=2", "--dist=loadfile") if CORES == 4 else PYTEST
 IMPORT_CPU_S = 0.1
 """What it takes to collect a file of tests."""
@@ -63,10 +64,8 @@ def markers_of(file: Path) -> set[str]:
 
 
 def list_runs(file: Path) -> list[str]:
-    """Return the runs that may have tests in this file."""
-    if "alone" in markers_of(file):
-        return ["alone"]
-    return ["queue", "alone"] if "@pytest.mark.alone\n" in file.read_text(encoding="utf-8") else ["queue"]
+    """Return the runs that may have tests in a file. tests/conftest.py refuses a marker that the file lacks."""
+    return ["queue", "alone"] if "mark.alone" in file.read_text(encoding="utf-8") else ["queue"]
 
 
 def files_below(path: Path) -> list[Path]:
@@ -87,6 +86,8 @@ def list_targets(paths: list[str], selection: str) -> list[tuple[Path, str]]:
     long file is left for the end."""
     targets = []
     for path, separator, test in (name.partition("::") for name in paths):
+        if not os.path.exists(path):
+            sys.exit(f"{path} does not exist; fix: name a file or directory of tests, from the top of the repository")
         targets += [(file, f"{file}{separator}{test}") for file in files_below(Path(path))]
     if selection == QUICK:
         targets = [target for target in targets if "slow" not in markers_of(target[0])]
@@ -126,23 +127,28 @@ def run_all(commands: dict[str, list[str]], folder: Path) -> int:
     totals = folder / "totals"
     totals.touch()
     os.environ["QUORATE_TEST_TOTALS"] = str(totals)
-    main_run = commands.get("queue") or commands.get("first-half", ["true"])
-    other_half = commands.get("second-half", ["true"])
-    alone = commands.get("alone", ["true"])
-    with (folder / "report").open("wb") as report, subprocess.Popen(other_half, stdout=report, stderr=report) as beside:
-        first = subprocess.run(main_run)
-        follow(beside, folder / "report")
-    status = worst(first.returncode, beside.returncode)
-    if status <= FAILED:
-        status = worst(status, subprocess.run(alone).returncode)
+    status = run_beside([command for run, command in commands.items() if run != "alone"], folder / "report")
+    if "alone" in commands and status <= FAILED:
+        status = worst(status, subprocess.run(commands["alone"]).returncode)
     # A run that died can have any status, but it has not added its line to the totals.
     counts = [Counter(json.loads(line)) for line in totals.read_text().splitlines()]
-    if len(counts) < len(commands):
+    if len(counts) < len(commands) or not sum(counts, Counter[str]()):
         status = worst(status, UNFINISHED)
     total = ", ".join(f"{count:,} {outcome}" for outcome, count in sum(counts, Counter[str]()).items())
     remark = "; some tests did not run" if status > FAILED else ""
     print(f"\ntotal: {total or 'no tests'} in {time.monotonic() - started:.0f} s{remark}", flush=True)
     return status
+
+
+def run_beside(commands: list[list[str]], report: Path) -> int:
+    """Run one command, or two at the same time, and return the worst status. The second one prints after the first."""
+    if len(commands) == 1:
+        return worst(subprocess.run(commands[0]).returncode)
+    first, second = commands
+    with report.open("wb") as file, subprocess.Popen(second, stdout=file, stderr=file) as beside:
+        status = subprocess.run(first).returncode
+        follow(beside, report)
+    return worst(status, beside.returncode)
 
 
 def worst(*statuses: int) -> int:
@@ -204,17 +210,15 @@ def main(arguments: list[str]) -> int:
     os.chdir(ROOT)
     if arguments == ["--second-chance"]:
         return second_chance()
-    takes_quick = arguments[:1] in ([], ["--quick"])
-    if takes_quick:
-        commands = planned(arguments[1:] or EVERYTHING, QUICK)
-    elif arguments[0] == "--slow":
-        commands = planned(arguments[1:] or EVERYTHING, "slow")
-    else:
-        commands = planned(arguments, "") if all(map(os.path.exists, arguments)) else {}
+    selection = SELECTIONS.get(arguments[0], "") if arguments else QUICK
+    paths = arguments[1:] if selection else arguments
+    if any(name.startswith("-") or ("::" in name and not selection) for name in paths):
+        return subprocess.run([*PYTEST, "-m", selection, *paths]).returncode
+    commands = planned(paths or EVERYTHING, selection)
     if not commands:
-        return subprocess.run([*PYTEST, *arguments]).returncode
+        sys.exit("these paths have no such tests; fix: make test ARGS=PATH runs both the quick and the slow ones")
     forget_failures()
-    prepare(takes_slow=not takes_quick)
+    prepare(takes_slow=selection != QUICK)
     with tempfile.TemporaryDirectory() as folder:
         status = run_all(commands, Path(folder))
     if status > FAILED:

@@ -1,10 +1,11 @@
-"""Choose the tests of a CI run from the files of this checkout and tests/ci.toml. Nothing here rests on a record.
+"""Choose the tests of a CI run from the files of this checkout and tests/ci.toml.
 
     select_tests.py --commit        print the slow tests: those of every run, those of what has changed, and drawn ones
     select_tests.py --interpreter   print the files whose quick tests depend on the version of Python
+    select_tests.py --each-python   print the files whose slow tests run on each version too
     select_tests.py --changed       print the files that have changed
 
-Each list has one file or test on a line. tests/durations.json only tells how many files fit into the time.
+Each list has one file or test on a line. tests/durations.json tells how many files fit into the time.
 """
 
 from __future__ import annotations
@@ -159,14 +160,16 @@ def read_suite() -> Suite:
 
 
 def select_for_interpreters(sources: Mapping[str, str], tests: Mapping[str, str]) -> list[str]:
-    """Return the tests that import a module which works with bytecode, pickles, syntax trees, imports or tar."""
+    """Return the tests that work with bytecode, pickles, syntax trees, imports or tar, and those that import a module
+    which does so or asks for the version of Python."""
     modules = set()
     for path, text in sources.items():
         if path.endswith("/__init__.py"):  # these only import their names on demand, which every test does anyway
             continue
-        if any(name.partition(".")[0] in INTERPRETER_MODULES for name in list_imports(text)):
+        packages = {name.partition(".")[0] for name in list_imports(text)}
+        if packages & INTERPRETER_MODULES or "sys.version_info" in text:
             modules.add(name_module(path))
-    return [test for test, text in tests.items() if modules & list_imports(text)]
+    return [test for test, text in tests.items() if (modules | INTERPRETER_MODULES) & list_imports(text)]
 
 
 def git(*arguments: str) -> list[str]:
@@ -204,10 +207,13 @@ def main() -> None:
     choice = parser.add_mutually_exclusive_group(required=True)
     choice.add_argument("--commit", action="store_true")
     choice.add_argument("--interpreter", action="store_true")
+    choice.add_argument("--each-python", action="store_true")
     choice.add_argument("--changed", action="store_true")
     given = parser.parse_args()
     if given.changed:
         print(*list_changed_files(), sep="\n")
+    elif given.each_python:
+        print(*read_toml("tests/ci.toml")["each_python"], sep="\n")
     elif given.interpreter:
         print(*select_for_interpreters(read_texts("src/**/*.py"), read_tests()), sep="\n")
     else:

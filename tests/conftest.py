@@ -10,10 +10,11 @@ import atexit
 import gc
 import os
 import random
+import re
 import signal
 import tempfile
 from collections.abc import Generator, Iterator
-from functools import lru_cache
+from functools import cache, lru_cache
 from pathlib import Path
 from typing import Any
 
@@ -94,15 +95,24 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    for path in {item.path for item in items if item.get_closest_marker("slow")}:
-        if "mark.slow" not in path.read_text(encoding="utf-8"):  # `make test-slow` would not find the file
-            raise pytest.UsageError(f"{path} has slow tests, so it must name `pytest.mark.slow` itself")
-    for item in items:
-        if item.get_closest_marker("alone") and not item.get_closest_marker("slow"):
-            raise pytest.UsageError(f"{item.nodeid} must be marked slow, because quick tests never run alone")
     _deselect_undrawn(config, items)
     if config.getoption("--reverse"):
         items.reverse()
+
+
+@cache
+def _list_named_markers(path: Path) -> set[str]:
+    return set(re.findall(r"mark\.(\w+)", path.read_text(encoding="utf-8")))
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Refuse a test that `scripts/run_tests.py` would never run. This comes before `-m` has deselected it."""
+    markers = {marker.name for marker in item.iter_markers()} & {"slow", "alone"}
+    if markers == {"alone"}:
+        raise pytest.UsageError(f"{item.nodeid} must be marked slow, because quick tests never run alone")
+    for marker in markers:
+        if marker not in _list_named_markers(item.path):
+            raise pytest.UsageError(f"{item.path} has {marker} tests, so it must name `pytest.mark.{marker}` itself")
 
 
 def _deselect_undrawn(config: pytest.Config, items: list[pytest.Item]) -> None:

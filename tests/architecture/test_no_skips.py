@@ -113,8 +113,11 @@ def test_only_the_lack_of_genuine_evidence_may_skip_a_test_in_ci(tmp_path: Path)
     assert (done[0], " 1 skipped " in done[-1]) == ("0", True), done
 
 
-def test_a_slow_test_that_no_shard_would_find_is_refused(tmp_path: Path) -> None:
-    done = run_tests(tmp_path, {"hidden": "from pytest import mark as m\n@m.slow\ndef test_it(): ...\n"}, ci="")
+@pytest.mark.parametrize("markers", ["@m.slow", "@mark.slow\n@m.alone", "@mark.alone"])
+def test_a_test_that_the_runner_would_not_find_is_refused(tmp_path: Path, markers: str) -> None:
+    done = run_tests(
+        tmp_path, {"hidden": f"from pytest import mark, mark as m\n{markers}\ndef test_it(): ...\n"}, ci=""
+    )
     assert done[0] == str(int(pytest.ExitCode.USAGE_ERROR))
 
 

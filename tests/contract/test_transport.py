@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import threading
+import time
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -178,12 +179,16 @@ async def test_an_absent_blob_is_none(stage: Stage) -> None:
     assert await one.fetch(node(1), DIGEST, 0, 10, PATIENCE) is None
 
 
+@pytest.mark.alone
 async def test_a_fetch_from_nobody_fails_in_time(stage: Stage) -> None:
     (one, _), _ = await stage.pair()
+    began = time.monotonic()
     with pytest.raises(WorldError, match="peer"):
-        await asyncio.wait_for(one.fetch(node(5), DIGEST, 0, 10, Millis(1000)), PATIENCE / 1000)
+        await one.fetch(node(5), DIGEST, 0, 10, Millis(1000))
+    assert time.monotonic() - began < 3
 
 
+@pytest.mark.alone
 async def test_a_peer_that_does_not_answer_times_out(stage: Stage) -> None:
     transport = stage.mesh.make(0)
 
@@ -195,8 +200,10 @@ async def test_a_peer_that_does_not_answer_times_out(stage: Stage) -> None:
     stage.open.append(transport)
     other, _ = await stage.enter(1)
     await until(lambda: node(0) in other.peers())
+    began = time.monotonic()
     with pytest.raises(WorldError, match="timed out after 300 ms"):
-        await asyncio.wait_for(other.fetch(node(0), DIGEST, 0, 10, Millis(300)), PATIENCE / 1000)
+        await other.fetch(node(0), DIGEST, 0, 10, Millis(300))
+    assert time.monotonic() - began < 3
 
 
 async def test_a_failing_blob_source_is_a_world_error(stage: Stage) -> None:

@@ -390,6 +390,7 @@ async def test_the_wire_holds_no_plain_bytes_and_the_observers_hold_all(
 # -- kills and stops ------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.alone
 async def test_a_killed_process_is_missed_and_found_again(
     mesh: ZenohMesh, opened: list[ZenohTransport], processes: list[Process], tmp_path: Path
 ) -> None:

@@ -8,10 +8,25 @@ from __future__ import annotations
 import json
 import os
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 OUTCOMES = ("passed", "failed", "error", "skipped", "xfailed", "xpassed")
+LOST_WORKER = pytest.StashKey[bool]()
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_testnodedown(node: Any, error: object) -> None:
+    if error:
+        node.config.stash[LOST_WORKER] = True
+
+
+def pytest_sessionfinish(session: pytest.Session) -> None:
+    """Another run may have all the selected tests of these files. But xdist also reports that there are no tests if its
+    workers died while they collected."""
+    if session.exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED and LOST_WORKER not in session.config.stash:
+        session.exitstatus = pytest.ExitCode.OK
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import os
+import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -99,10 +100,12 @@ def test_an_element_that_never_ends_takes_the_array_with_it(client: Quorate) -> 
         done(client, public(b"a", b"f", b"b", limits=limits))
 
 
+@pytest.mark.alone
 def test_the_run_clock_covers_the_array(client: Quorate) -> None:
-    """Each element has 20 seconds, so only the clock of the whole array can end it."""
+    began = time.monotonic()
     with pytest.raises(RunTimeout):
         done(client, public(*[SPINS] * MANY, limits=LONG, run_ms=1_500))
+    assert time.monotonic() - began < 30
 
 
 def refusals(client: Quorate, draft: Draft) -> set[str]:

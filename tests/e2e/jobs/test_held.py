@@ -10,6 +10,7 @@ from tests.support.networks.network import DRAWS_MAX, Network, until
 from tests.support.programs import guests
 
 from quorate import Quorate
+from quorate.jobs.requester.timeouts import SILENCE_MS
 from quorate.model.responses.views import JobView
 
 pytestmark = pytest.mark.slow
@@ -61,10 +62,12 @@ def test_a_short_silence_replaces_nobody(network: Network, client: Quorate) -> N
     assert "lost its place" not in words
 
 
+@pytest.mark.alone
 def test_a_long_silence_brings_the_reserve(network: Network, client: Quorate) -> None:
     job = submitted_while_held(network, client)
     assert client.wait(job, 60).decrypt() == b"cba"
     view = client.status(job)
+    assert view.elapsed_ms < SILENCE_MS + 10_000
     held = network.ids[HELD].hex()[:8]
     assert view.round == 1, "a silent member is replaced within the round (R7)"
     lines = [line.text for line in client.explain(job).notes]

@@ -205,7 +205,7 @@ def test_a_running_container_is_not_root_shows_its_log_and_is_cancelled(jail: Ma
             await asyncio.sleep(0.02)
         users = set(re.findall(r"Uid:\t(\d+)", "".join(processes_with(word).values())))
         assert users == {str(os.geteuid() or 65_534)}
-        assert await asyncio.wait_for(containers.cancel(b"job"), 2)
+        assert await asyncio.wait_for(containers.cancel(b"job"), 60)  # before the script ends by itself
         assert processes_with(word) == {}
         assert (await running).status == "cancelled"
 

@@ -224,6 +224,7 @@ async def test_saves_from_two_event_loops(path: Path) -> None:
     await store.close()
 
 
+@pytest.mark.alone
 async def test_the_event_loop_is_free_while_rows_are_saved(path: Path) -> None:
     store = SqliteStore(path)
     rows = [Row("job", os.urandom(16), bytes(1000)) for _ in range(20_000)]

@@ -15,7 +15,7 @@ from quorate.execute.engine import TURN_BYTES, TURN_MS, Batch, Limits, Task
 from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine, wat_to_wasm
 from quorate.model.job import ELEMENT_FUEL_MIN
 from quorate.model.runs.trap import RunStatus
-from quorate.model.units import HOUR_MS, MIB
+from quorate.model.units import MIB
 
 pytestmark = [
     pytest.mark.slow,
@@ -96,14 +96,15 @@ async def test_an_end_that_is_a_failure_ends_the_array(arrays_of):
     assert pool.waiting == 0
 
 
+@pytest.mark.alone
 async def test_each_element_has_its_wall_clock(arrays_of):
     arrays, pool = await arrays_of(slots=1)
     (pid,) = pool.pids
     limits = Limits(fuel=10**15, run_ms=400, output_bytes=100)
     began = time.monotonic()
-    done = await arrays.run(array(*[b"x"] * 200, b"f", *[b"x"] * 200, limits=limits), HOUR_MS)
+    done = await arrays.run(array(*[b"x"] * 200, b"f", *[b"x"] * 200, limits=limits), CLOCK_MS)
     assert done.status is RunStatus.WALL_CLOCK
-    assert time.monotonic() - began >= 0.4
+    assert 0.4 <= time.monotonic() - began < 5
     assert pid not in pool.pids
     assert (await arrays.run(one(b"next"), CLOCK_MS)).output == b"next"
 
@@ -122,9 +123,9 @@ async def test_elements_that_are_slow_each_are_not_cut_short_by_their_number(arr
 
 
 async def test_the_clock_of_the_array_covers_its_elements(arrays_of):
+    """Each element takes a few milliseconds, so only their sum reaches the limit."""
     arrays, pool = await arrays_of(slots=1)
-    endless = Limits(fuel=10**15, run_ms=HOUR_MS, output_bytes=100)
-    done = await arrays.run(array(*[SPINS] * 400, b"f", limits=endless), 500)
+    done = await arrays.run(array(*[b"s\x08"] * 2_000), 500)
     assert (done.status, done.ends) == (RunStatus.WALL_CLOCK, ())
     assert not any(child.steps for child in pool._children)
 

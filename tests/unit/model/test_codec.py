@@ -170,6 +170,16 @@ def test_large_lists_of_nothing_take_no_memory() -> None:
         tracemalloc.stop()
 
 
+def test_counting_the_items_stops_at_their_limit() -> None:
+    class Watched(bytes):
+        def __getitem__(self, index):
+            assert isinstance(index, slice) or index < 2 * ITEMS_MAX, "the rest is read too"
+            return super().__getitem__(index)
+
+    with pytest.raises(MalformedBytes, match="too many items"):
+        decode(Watched(list_of_nothing(b"\xf6")), Submission)
+
+
 def list_of_nothing(entry: bytes) -> bytes:
     count = 15 * MIB
     return head(MAP, 2) + text("v") + b"\1" + text("blobs") + head(ARRAY, count) + entry * count

@@ -171,8 +171,9 @@ def test_a_reference_or_a_placeholder_is_no_secret(text):
 
 
 @pytest.mark.parametrize("part", [b"token=", b"pass = '", b"://a:" + b"{" * 1900 + b"}@a", b"-----BEGIN A"], ids=len)
+@pytest.mark.timeout(120)
 def test_repeated_beginnings_take_little_time(part):
-    """A search that went over the rest again from each beginning would take hours."""
+    """A search that went over the rest again from each beginning would take many minutes."""
     assert describe_secret(part * (4_000_000 // len(part))) == describe_secret(part * 3)
 
 

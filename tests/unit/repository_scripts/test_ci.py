@@ -5,12 +5,16 @@
 
 from __future__ import annotations
 
+import json
 import os
+import runpy
 import shutil
 import subprocess
+import tomllib
 from pathlib import Path
 
 import pytest
+from packaging.specifiers import SpecifierSet
 from tests.conftest import NO_EVIDENCE
 from tests.support.repository import ROOT
 
@@ -20,7 +24,7 @@ pytestmark = pytest.mark.slow
 GOOD = "===== 7 passed in 2.10s ====="
 MAKE = """#!/bin/sh
 [ "${1%-slow}" = test ] || { [ ! -e "$1.faults" ] && exit 0; cat "$1.faults"; exit 2; }
-echo "$*" >>runs
+echo "$*$BARE" >>runs
 n=$(wc -l <runs)
 cat "$n.txt"
 exit "$(cat "$n.status")"
@@ -29,6 +33,7 @@ PYTHON = """#!/bin/sh
 case "$1 $2" in
 *--commit) printf 'always.py\\ndrawn.py\\n' ;;
 *--interpreter) echo bytecode.py ;;
+*--each-python) echo syntax.py ;;
 *other_pythons.py*) cat pythons.txt 2>/dev/null || true ;;
 *--changed | *pip) ;;
 *) echo "$1" >>scripts.txt ;;
@@ -55,7 +60,7 @@ def ci(folder: Path, *runs: tuple[int, str], arguments: str = "") -> subprocess.
     for name in ("run", "install"):
         shutil.copy(ROOT / ".ci" / name, folder / ".ci")
     (folder / ".ci" / "packages").write_text("dpkg\n")  # which is there wherever packages are looked up
-    (folder / ".ci" / "bare").write_text('#!/bin/sh\necho "$1" >>bare.txt\nshift\nexec "$@" bare\n')
+    (folder / ".ci" / "bare").write_text('#!/bin/sh\necho "$1" >>bare.txt\nshift\nBARE=" bare" exec "$@"\n')
     (folder / ".ci" / "bare").chmod(0o755)
     (folder / "scripts" / "setup").write_text("")
     for number, (status, text) in enumerate(runs, 1):
@@ -99,7 +104,7 @@ def test_what_failed_at_first_is_said_again_at_the_end(tmp_path: Path) -> None:
     done = ci(
         tmp_path,
         (0, GOOD),
-        (1, f"{LATE}\n===== 1 failed, 6 passed in 2.10s ====="),
+        (1, f"{LATE}\n===== 1 failed, 6 passed in 2.10s =====\ntotal: 6 passed, 1 failed in 3 s"),
         (0, "===== 1 passed in 0.30s ====="),
     )
     assert done.returncode == 0, done.stderr
@@ -115,8 +120,14 @@ def test_a_run_that_was_stopped_gets_no_second_chance(tmp_path: Path, status: in
     assert "the tests were stopped" in done.stderr
 
 
+@pytest.mark.parametrize("closing", ["Traceback", "total: 6 passed, 1 failed in 3 s; some tests did not run"])
+def test_a_runner_that_did_not_reach_its_end_gets_no_second_chance(tmp_path: Path, closing: str) -> None:
+    done = ci(tmp_path, (0, f"{GOOD}\ntotal: 7 passed, 1 xfailed in 3 s"), (2, f"{LATE}\n{closing}"), (0, GOOD))
+    assert (done.returncode, done.stderr) == (1, "ci: some tests did not run\n")
+
+
 def test_what_fails_twice_fails(tmp_path: Path) -> None:
-    failing = (1, f"{LATE}\n===== 1 failed in 2.10s =====")
+    failing = (1, f"{LATE}\n===== 1 failed in 2.10s =====\ntotal: 1 failed in 3 s")
     assert ci(tmp_path, (0, GOOD), failing, failing, (0, GOOD)).returncode != 0
 
 
@@ -140,17 +151,25 @@ def test_a_full_run_takes_every_test_and_records_the_times(
     tmp_path: Path, arguments: str, quick: str, slow: str
 ) -> None:
     (tmp_path / "pythons.txt").write_text("older\nnewer\n")
-    done = ci(tmp_path, *[(0, GOOD)] * 4, arguments=arguments)
-    assert done.stdout.splitlines()[-1] == "28 passed, 0 failed", done.stderr
-    others = [f"test ARGS=--quick {quick} bare"] * 2
+    done = ci(tmp_path, *[(0, GOOD)] * 6, arguments=arguments)
+    assert done.stdout.splitlines()[-1] == "42 passed, 0 failed", done.stderr
+    others = [f"test ARGS=--quick {quick} bare", "test ARGS=--numprocesses=auto -m slow syntax.py bare"] * 2
     assert (tmp_path / "runs").read_text().splitlines() == ["test bare", *others, f"test-slow ARGS={slow}"]
     assert (tmp_path / "bare.txt").read_text().splitlines()[1:] == ["older", "newer"]
     assert (tmp_path / "scripts.txt").exists() == bool(arguments)
 
 
-def test_a_failure_on_another_python_fails_the_run(tmp_path: Path) -> None:
+@pytest.mark.parametrize("before", [1, 2], ids=["quick", "slow"])
+def test_a_failure_on_another_python_fails_the_run(tmp_path: Path, before: int) -> None:
     (tmp_path / "pythons.txt").write_text("newer\n")
-    assert ci(tmp_path, (0, GOOD), (1, LATE), (0, GOOD), (0, GOOD)).returncode != 0
+    assert ci(tmp_path, *[(0, GOOD)] * before, (1, LATE), *[(0, GOOD)] * 3).returncode != 0
+
+
+def test_both_kinds_of_ci_use_every_python_that_the_package_accepts() -> None:
+    accepted = SpecifierSet(tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["requires-python"])
+    versions = list(accepted.filter(f"3.{minor}" for minor in range(100)))
+    assert list(runpy.run_path(str(ROOT / "scripts/other_pythons.py"))["VERSIONS"]) == versions
+    assert f"python: {json.dumps(versions)}\n" in (ROOT / ".github/workflows/checks.yml").read_text()
 
 
 @pytest.mark.parametrize("arguments", ["--al", "2", "--all 2"])

@@ -66,7 +66,7 @@ class Checkout:
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(3600)  # it compiles the shim six times, at a low priority beside the tests of real processes
+@pytest.mark.timeout(3600)  # it compiles the shim six times, and may share the cores with whole networks
 def test_a_release_keeps_the_last_edition_unless_that_has_changed(tmp_path):
     pytest.importorskip("ziglang")
     checkout = Checkout(tmp_path)

@@ -20,7 +20,7 @@ pytestmark = pytest.mark.slow
 SCRIPT = "scripts/run_tests.py"
 NEEDED = (SCRIPT, "tests/support/totals.py")
 MEETS = """import pathlib, time
-def test_meets_the_other_run():
+def test_meets_another_worker():
     pathlib.Path("{}").touch()
     deadline = time.monotonic() + 200
     while not pathlib.Path("{}").exists():
@@ -29,14 +29,21 @@ def test_meets_the_other_run():
 """
 ALONE = "pytestmark = [\n    pytest.mark.slow,\n    pytest.mark.alone,\n]\n"
 PLANTED = {
+    "contracts/README.md": "",
     "tests/durations.json": "{}",
     "tests/flaky.toml": '"tests/e2e/test_busy.py::test_clock" = "It waits on a real clock."',
     "tests/unit/test_sums.py": "def test_one(): ...\ndef test_two(): ...\ndef test_wrong(): assert False\n",
-    "tests/unit/test_beside.py": MEETS.format("computing", "waiting"),
+    "tests/unit/test_beside.py": MEETS.format("one", "other"),
     "tests/e2e/test_network.py": "import pytest\ndef test_three(): ...\n@pytest.mark.slow\ndef test_long(): ...\n",
     "tests/e2e/jobs/test_limits.py": "import pytest\n" + ALONE + "def test_four(): ...\n",
     "tests/world/test_long.py": "import pytest\n@pytest.mark.slow\ndef test_five(): ...\ndef test_six(): ...\n",
 }
+MIXED = """import os, pytest
+pytestmark = pytest.mark.slow
+@pytest.mark.alone  # in any spelling
+def test_first(): assert "PYTEST_XDIST_WORKER" not in os.environ
+def test_second(): assert "PYTEST_XDIST_WORKER" in os.environ
+"""
 TOO_BUSY_ONCE = """from pathlib import Path
 def test_clock():
     seen = Path(__file__).with_suffix(".seen")
@@ -68,7 +75,7 @@ def run(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
 
 def test_every_test_runs_once_and_one_failure_fails_the_whole(tmp_path: Path) -> None:
     checkout(tmp_path)
-    (tmp_path / "tests" / "e2e" / "test_kills.py").write_text(MEETS.format("waiting", "computing") + TOO_BUSY_ONCE)
+    (tmp_path / "tests" / "e2e" / "test_kills.py").write_text(MEETS.format("other", "one") + TOO_BUSY_ONCE)
     done = run(tmp_path, "tests")
     assert done.returncode == 1, done.stdout + done.stderr
     lines = done.stdout.splitlines()
@@ -85,13 +92,13 @@ def test_the_longest_file_is_first_in_the_queue(tmp_path: Path) -> None:
     (tmp_path / "tests/durations.json").write_text(durations)
     with contextlib.chdir(tmp_path):
         commands = runpy.run_path(str(tmp_path / SCRIPT))["planned"](["tests"], "slow")
-    assert commands["queue"][-2:] == ["tests/world/test_long.py", "tests/e2e/test_network.py"]
+    assert commands["queue"][-3:-1] == ["tests/world/test_long.py", "tests/e2e/test_network.py"]
     assert commands["alone"][-1] == "tests/e2e/jobs/test_limits.py"
 
 
 def test_the_quick_tests_are_two_halves(tmp_path: Path) -> None:
     checkout(tmp_path)
-    (tmp_path / "waiting").touch()
+    (tmp_path / "other").touch()
     done = run(tmp_path)
     assert done.returncode == 1
     assert done.stdout.count("test session starts") == 2, "the report of the second half is shown too"
@@ -171,23 +178,33 @@ def test_arguments_make_one_plain_run(tmp_path: Path) -> None:
     assert "total:" not in done.stdout
 
 
-def test_a_single_test_can_run_alone_after_the_rest_of_its_file(tmp_path: Path) -> None:
+def test_options_of_pytest_also_count_for_the_slow_tests(tmp_path: Path) -> None:
     checkout(tmp_path)
-    lines = [
-        "import os, pytest",
-        "@pytest.mark.alone",
-        "def test_first(): assert 'PYTEST_XDIST_WORKER' not in os.environ",
-    ]
-    lines += ["def test_second(): assert 'PYTEST_XDIST_WORKER' in os.environ"]
-    (tmp_path / "tests/unit/test_mixed.py").write_text("\n".join(lines))
-    done = run(tmp_path, "tests/unit/test_mixed.py")
+    done = run(tmp_path, "--slow", "-k", "five or six")
     assert done.returncode == 0, done.stdout + done.stderr
-    assert "total: 2 passed in" in done.stdout
+    assert " 1 passed, " in done.stdout.splitlines()[-1]
 
 
-def test_the_runner_finds_each_test_that_runs_alone() -> None:
-    """The queue leaves such a test out, so it would never run if its marker were written in another way."""
-    script = runpy.run_path(str(ROOT / SCRIPT))
-    for file in set(script["files_below"](ROOT / "tests")) - {Path(__file__)}:
-        if "mark.alone" in file.read_text():
-            assert "alone" in script["list_runs"](file), f"{file}: use a plain decorator, or `pytestmark`"
+@pytest.mark.parametrize(("chosen", "count"), [("", 2), ("::test_first", 1), ("::test_second", 1)])
+def test_a_single_test_can_run_alone_after_the_rest_of_its_file(tmp_path: Path, chosen: str, count: int) -> None:
+    checkout(tmp_path)
+    (tmp_path / "tests/unit/test_mixed.py").write_text(MIXED)
+    done = run(tmp_path, "--slow", f"tests/unit/test_mixed.py{chosen}")
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert f"total: {count} passed in" in done.stdout
+
+
+@pytest.mark.parametrize(
+    ("arguments", "said"),
+    [
+        ("--quick tests/world tests/wrold", "tests/wrold does not exist"),
+        ("--quick tests/e2e/jobs", "no such tests"),
+        ("--slow tests/unit", "no such tests"),
+        ("--slow tests/world/test_long.py::test_six", "total: no tests"),
+    ],
+)
+def test_a_choice_without_tests_is_no_pass(tmp_path: Path, arguments: str, said: str) -> None:
+    checkout(tmp_path)
+    done = run(tmp_path, *arguments.split())
+    assert done.returncode != 0
+    assert said in done.stdout + done.stderr
