@@ -12,6 +12,7 @@ import os
 import random
 import re
 import signal
+import sys
 import tempfile
 from collections.abc import Generator, Iterator
 from functools import cache, lru_cache
@@ -179,6 +180,17 @@ def _options_of_commands_are_forgotten() -> Iterator[None]:
         os.environ.pop(name, None)
         if value is not None:
             os.environ[name] = value
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _other_tests_are_no_part_of_the_program(request: pytest.FixtureRequest) -> Iterator[None]:
+    """`quorate.job` examines every module of the calling program, and a worker has imported all files of tests."""
+    with pytest.MonkeyPatch.context() as patch:
+        if "quorate.job" in request.path.read_text(encoding="utf-8").replace("quorate.jobs", ""):
+            for name in [name for name in sys.modules if re.match(r"tests\..*\btest_\w+$", name)]:
+                if name != request.module.__name__:
+                    patch.delitem(sys.modules, name)
+        yield
 
 
 def pytest_report_header() -> str:
