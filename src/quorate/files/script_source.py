@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from quorate.errors import BadScript
+from quorate.files.newer_syntax import OLDEST, OlderText
 from quorate.files.saved_text import read_bytes
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.text_encodings import as_utf8, plain_bytes
@@ -27,7 +28,7 @@ PYTHON_2_FIX = "put --python-version 2.7 before the program's name in quorate ru
 
 
 class Syntax(NamedTuple):
-    """A parsed script. `needs` is the Python version required if this interpreter is too old, and otherwise empty."""
+    """A parsed script. `needs` is the Python version that it requires, if this interpreter or a runtime is older."""
 
     tree: ast.Module
     needs: tuple[int, ...] = ()
@@ -43,7 +44,7 @@ def syntax_of(path: str, source: bytes | str, flags: int = 0) -> Syntax:
     try:
         with warnings.catch_warnings(action="ignore"):
             try:
-                return Syntax(_tree(path, source, flags))
+                return _parse(path, source, flags)
             except SyntaxError as error:
                 return _parse_newer(path, source, flags, error)
     except SyntaxError as error:
@@ -59,18 +60,22 @@ def syntax_of(path: str, source: bytes | str, flags: int = 0) -> Syntax:
         ) from None
 
 
-def _tree(path: str, source: bytes | str, flags: int) -> ast.Module:
+def _parse(path: str, source: bytes | str, flags: int) -> Syntax:
     compile(source, path, "exec", flags, dont_inherit=True)  # finds more errors than `ast`, such as a stray `return`
-    return ast.parse(source, path)
+    tree = ast.parse(source, path)
+    for minor in range(sys.version_info.minor, OLDEST[1], -1):  # this interpreter may accept more than a runtime does
+        try:
+            ast.parse(source, feature_version=(3, minor - 1))
+        except SyntaxError:
+            return Syntax(tree, (3, minor))
+    return Syntax(tree)
 
 
 def _parse_newer(path: str, source: bytes | str, flags: int, error: SyntaxError) -> Syntax:
     """Retry a failed parse with support for newer syntax. Re-raise `error` if newer syntax was not its cause."""
-    from quorate.files.newer_syntax import OlderText
-
     try:
         older = OlderText(source if isinstance(source, str) else decode_source(source))
-        tree = _tree(path, older.text, flags)
+        tree = _parse(path, older.text, flags).tree
     except SyntaxError as other:
         raise error if other.lineno == error.lineno else other from None
     except (ValueError, LookupError):  # a `coding` comment may name a codec that is not a text encoding

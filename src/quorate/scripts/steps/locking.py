@@ -36,7 +36,6 @@ from quorate.environments.wheels.uv import FoundWheel, Uv, minor_of, root_python
 from quorate.environments.wheels.yanked_files import warn_of_yanked
 from quorate.errors import BadScript, Fix, InvalidField, MissingPackage, Options, UserError, WorldError
 from quorate.files.file_formatting import some
-from quorate.files.newer_syntax import OlderText
 from quorate.files.user_notes import ImportantNote, ProgressNote, VersionNote
 from quorate.model.locks.environment_lock import PYTHON_2_VERSION, PYTHON_VERSIONS
 from quorate.model.runs.workspace import PACKAGES, RunFile
@@ -448,11 +447,7 @@ class _PythonJob:
         if self._is_function:  # the in-job `quorate` package uses the syntax of the client's Python versions
             yield PythonRequest(f">={FUNCTION_PYTHON_MIN}", "a function with @quorate.job")
         for read in self._needs.steps:
-            syntax = read.sources.own.needs
-            if sys.version_info >= (3, 14):  # this interpreter accepts 3.14 syntax, so check for it separately
-                with suppress(SyntaxError):
-                    syntax = max(syntax, (3, 14) if OlderText(read.code).needs >= (3, 14) else ())
-            if not syntax:
+            if not (syntax := read.sources.own.needs):
                 continue
             version = "{}.{}".format(*syntax)
             if version not in PYTHON_VERSIONS:

@@ -121,6 +121,12 @@ def test_a_long_circle_of_imports_ends() -> None:
     assert len(sent()) == 401
 
 
+@pytest.mark.parametrize("line", ["print(t'{1}')", "def same[T = int](value: T): ..."], ids=["3.14", "3.13"])
+def test_newer_syntax_in_a_module_counts_on_every_python(line: str) -> None:
+    write({"a.py": "import m", "m.py": line})
+    assert [each.name for each in packed_script(script_of("a.py"), "", (), print).runtimes] == ["python"]
+
+
 def test_newer_syntax_chooses_the_runtime_and_hides_no_error() -> None:
     write({"a.py": "print(t'{1}')", "b.py": 'type N = int\nprint(f"{d["a"]}")\nx = ('})
     assert [each.name for each in packed_script(script_of("a.py"), "", (), print).runtimes] == ["python"]
