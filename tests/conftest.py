@@ -69,6 +69,7 @@ os.environ["QUORATE_ALLOW_UNRELEASED"] = "1"
 """Commands print the same lines before and after a release."""
 ON_ONE_NETWORK = "tests/products/models/e2e/"
 NO_EVIDENCE = "genuine evidence is not in ../shared/evidence"
+RESTORED_VARIABLES = ("PIP_", "UV_", "QUORATE_")
 MAKES_OWN = ("ARGS", "MAKEFLAGS", "MAKELEVEL", "MFLAGS", "MAKEOVERRIDES")
 
 
@@ -226,13 +227,13 @@ def pytest_make_collect_report(
 
 @pytest.fixture
 def monkeypatch() -> Iterator[pytest.MonkeyPatch]:
-    """pytest's fixture, which also restores the settings for package indexes.
+    """pytest's fixture, which also restores the settings of Quorate and of package indexes.
 
-    A test may change a variable that `loopback_index` has set. That change is undone after the index has closed, which
-    would leave its address to all later tests of the process."""
-    before = {name: value for name, value in os.environ.items() if name.startswith(("PIP_", "UV_"))}
+    A test may change a variable that another fixture has set, such as `loopback_index`. That change is undone after the
+    other fixture has ended, which would leave its value to all later tests of the process."""
+    before = {name: value for name, value in os.environ.items() if name.startswith(RESTORED_VARIABLES)}
     with pytest.MonkeyPatch.context() as patch:
         yield patch
-    for name in [name for name in os.environ if name.startswith(("PIP_", "UV_"))]:
+    for name in [name for name in os.environ if name.startswith(RESTORED_VARIABLES)]:
         del os.environ[name]
     os.environ.update(before)

@@ -22,6 +22,13 @@ def pytest_testnodedown(node: Any, error: object) -> None:
         node.config.stash[LOST_WORKER] = True
 
 
+def pytest_runtest_logreport(report: pytest.TestReport) -> None:
+    """Name a failure at once, since pytest explains it only when the run ends, which may be an hour later."""
+    if report.failed and "PYTEST_XDIST_WORKER" not in os.environ:
+        cause = getattr(report.longrepr, "reprcrash", report.longrepr)
+        print(f"\nfailure in {report.nodeid}: {str(cause)[:500]}", flush=True)
+
+
 def pytest_sessionfinish(session: pytest.Session) -> None:
     """Another run may have all the selected tests of these files. But xdist also reports that there are no tests if its
     workers died while they collected."""

@@ -53,20 +53,34 @@ def network() -> Iterator[Network]:
         yield started
 
 
-def is_member_of_running_job(network: Network, client: Quorate, name: str) -> bool:
-    views = (client.status(view.job) for view in client.list(state="running"))
-    return any(name in network.drawn(view) for view in views if view.round and not view.ended and not view.replied)
+def kill_provider_at_work(network: Network, client: Quorate, dice: Random) -> str:
+    """Kill a member of a running job, and return its name. A provider that was chosen beforehand might not be drawn
+    again. All providers are paused during each check, so that a busy machine cannot let segments pass unseen."""
+
+    def catch() -> str:
+        for name in network.providers:
+            network.hold(name)
+        views = (client.status(view.job) for view in client.list(state="running"))
+        jobs = [view for view in views if view.round and not view.ended and not view.replied]
+        victim = dice.choice(network.drawn(jobs[0])) if jobs else ""
+        for name in set(network.providers) - {victim}:
+            network.release(name)
+        return victim
+
+    victim = until(catch, PATIENCE_S, 0.05)
+    network.kill(victim)
+    return victim
 
 
 def kill_on_schedule(network: Network, batches: Sequence[Batch], seed: int) -> Iterator[str]:
-    """Kill each feeder, the node and two providers, and start them again. Yield a line about each kill.
+    """Kill each feeder, the node and twice a provider, and start them again. Yield a line about each kill.
 
     The seed decides their order, and after which payment each falls. The last third of the segments is left as a
     margin, because the chains go on while a kill waits for its victim to have work.
     """
     dice = Random(seed)
     client = network.client()
-    victims = [*batches, "node", *dice.sample(network.providers, 2)]
+    victims = [*batches, "node", "a provider", "a provider"]
     dice.shuffle(victims)
     moments = sorted(dice.sample(range(1, 2 * SEGMENTS * len(batches) // 3), len(victims)))
 
@@ -88,7 +102,7 @@ def kill_on_schedule(network: Network, batches: Sequence[Batch], seed: int) -> I
             kill_at_work(network, victim, lambda: has_open_escrow(network))
             network.respawn(victim)
         else:
-            kill_at_work(network, victim, lambda name=victim: is_member_of_running_job(network, client, name))
+            victim = kill_provider_at_work(network, client, dice)
             network.respawn(victim)
         yield f"killed {victim} after {count_payments()} payments"
     until(are_over, PATIENCE_S, 0.2)

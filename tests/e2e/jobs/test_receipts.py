@@ -158,6 +158,7 @@ def test_it_stays_valid_when_its_members_make_new_offers(network: Network, clien
     """An agreement is made of the offers of its time; whoever raises a price or starts anew does not change it."""
     job = client.submit(builder(private=True).replication(3).build())
     client.wait(job, 30)
+    cheap_micro = max(line.least_micro for line in client.quote(DRAFTS["private trust"]).offers)
     for name in network.providers:
         path = network.home / name / "config.json"
         config = json.loads(path.read_bytes())
@@ -177,8 +178,12 @@ def test_it_stays_valid_when_its_members_make_new_offers(network: Network, clien
     network.respawn("node")
     assert check_json(to_json(network.client().receipt(job)), network=network_id).outcome == "valid"
     assert check_json(to_json(network.client().receipt(later)), network=network_id).outcome == "valid"
-    # Three providers were enough for the jobs above, but the next tests need the fourth too.
-    until(lambda: len(client.quote(DRAFTS["private trust"]).offers) == len(network.providers), 60, 0.1)
+
+    def have_all_new_offers() -> bool:
+        prices = [line.least_micro for line in client.quote(DRAFTS["private trust"]).offers]
+        return len(prices) == len(network.providers) and min(prices) > cheap_micro
+
+    until(have_all_new_offers, 60, 0.1)  # three providers were enough for the jobs above, but the next tests need all
 
 
 def test_a_channel_moves_by_exactly_the_quoted_sum(network: Network, client: Quorate, network_id: Digest) -> None:

@@ -14,6 +14,7 @@ from types import SimpleNamespace
 
 import pytest
 from tests.support.commands import quorate
+from tests.support.networks.network import until
 from tests.support.programs.runtimes import runtimes_visible
 
 from quorate.cli.jobs.run_summary import files_parts
@@ -53,7 +54,8 @@ def disk(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[None]:
             patch.chdir(top)
             yield
     finally:
-        subprocess.run(["umount", top], check=True)
+        # The warm process of `run --here` answers through a fork, which leaves the disk a moment after its command.
+        until(lambda: subprocess.run(["umount", top], check=False).returncode == 0, 60, 0.2)
 
 
 def name_contents(*paths: str) -> dict[str, bytes]:

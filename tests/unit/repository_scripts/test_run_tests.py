@@ -80,7 +80,7 @@ def test_every_test_runs_once_and_one_failure_fails_the_whole(tmp_path: Path) ->
     assert done.returncode == 1, done.stdout + done.stderr
     lines = done.stdout.splitlines()
     assert re.fullmatch(r"total: 9 passed, 2 failed in \d+ s", lines[-1]), done.stdout
-    assert "too late" in done.stdout
+    assert re.search(r"\nfailure in tests/e2e/test_kills.py::test_clock: .*too late", done.stdout)
     again = run(tmp_path, "--second-chance")
     assert again.returncode == 1
     assert "does not list tests/e2e/test_kills.py::test_clock, tests/unit/test_sums.py::test_wrong" in again.stdout
