@@ -136,6 +136,7 @@ NEWEST = NEWEST_EDITION.number
         ([2, *[NEWEST] * 9], [], 2),
         ([1, *[NEWEST] * 9], [], NEWEST),
         ([3, 3, NEWEST, NEWEST], [], 3),
+        ([NEWEST - 1, NEWEST - 1, NEWEST, NEWEST], [], NEWEST - 1),
         ([NEWEST] * 4, [], NEWEST),
     ],
 )
