@@ -12,7 +12,7 @@ from quorate.crypto.digests import value_digest
 from quorate.jobs.requester.state import GAVE_UP, NEVER_STARTED, STAYED_AWAY, TOO_FEW_LEFT, Tick
 from quorate.jobs.requester.statements import build_assignment
 from quorate.jobs.requester.timeouts import RUN_GRACE_MS, compute_wait_deadline, phase_deadline
-from quorate.market.slot_waits import LONG_TIMEOUT_MS_MIN, TRANSFER_MS
+from quorate.market.slot_waits import LONG_TIMEOUT_MS_MIN, QUICK_START_MS, TRANSFER_MS
 from quorate.model.assignment import Ack, Started
 
 WAIT_MS = LONG_TIMEOUT_MS_MIN
@@ -106,3 +106,14 @@ def test_members_that_give_up_the_wait_leave_their_places_empty():
     refuse(play, 2)
     assert (play.state.state, play.state.error, len(fates(play))) == ("timed_out", "TransferTimeout", 5)
     assert "other jobs hold the memory" in play.state.detail
+
+
+@pytest.mark.parametrize("reaches_another", [False, True])
+def test_nobody_is_replaced_while_the_node_reaches_no_provider_at_all(reaches_another):
+    play = waiting(4 * WAIT_MS)
+    members = {slot.member for slot in play.state.current.slots}
+    spare = next(who.node_id for who in play.town.providers if who.node_id not in members)
+    for _ in range(2):  # the first tick comes in the job's first minute, in which a silent member is replaced at once
+        play.town.now += QUICK_START_MS - 1
+        play.feed(Tick({}, peers=frozenset([spare] if reaches_another else [])))
+    assert any(fates(play)) == reaches_another
