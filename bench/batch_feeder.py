@@ -27,7 +27,7 @@ from quorate.client.batches.records import Batch, BatchOrder, BatchRun, open_bat
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import QUORUM, Fitted
 from quorate.client.each.file_drafts import find_files
-from quorate.client.each.file_runs import ARRAY_FUEL
+from quorate.client.each.run_work import ARRAY_FUEL
 from quorate.client.results.array_elements import Element
 from quorate.execute.own_files import OWN_FILES_PROTOCOL
 from quorate.model.network import NEW_NETWORK_LIMITS

@@ -269,7 +269,7 @@ def test_the_wait_for_a_state_begins_with_the_first_attempt_to_get_it(monkeypatc
         hold("state", None)
     later_s = time.monotonic() + chain_runs.STATE_WAIT_MS / 1000
     monkeypatch.setattr(chain_runs, "time", SimpleNamespace(monotonic=lambda: later_s))
-    with pytest.raises(chain_runs._LostStateError):
+    with pytest.raises(chain_runs.UndeliveredResultError):
         hold("state", None)
 
 

@@ -20,7 +20,7 @@ from tests.support.terminal import cli_for
 from quorate import errors
 from quorate.api.error_codes import exit_code
 from quorate.client.blocking import Quorate
-from quorate.client.each import file_drafts, file_results, file_runs
+from quorate.client.each import file_drafts, file_results, run_work
 from quorate.client.functions.map_journal import MapJournal
 from quorate.client.keys.keyring import keyring_of
 from quorate.execute.engine import Limits, Task
@@ -109,7 +109,7 @@ def test_small_runs_share_a_job_and_give_the_bytes_of_single_runs(run, client, m
     assert client.status(list_jobs(said)["in/big.txt"]).elements == 1
 
     run("--each 'in/*' --here --out here show.wat")
-    monkeypatch.setattr(file_runs, "OWN_FILES_PROTOCOL", 1000)
+    monkeypatch.setattr(run_work, "OWN_FILES_PROTOCOL", 1000)
     alone = run("--each 'in/[5-9].txt' --force --out alone show.wat")
     assert len(set(list_jobs(alone).values())) == 5
     for name in "56789":
@@ -162,7 +162,7 @@ def test_after_each_interruption_the_same_command_continues(run, monkeypatch, ow
 
 def test_the_budget_is_for_all_files_and_all_repeats(run, monkeypatch):
     write(NUMBERS)
-    monkeypatch.setattr(file_runs, "ARRAY_FILES_MAX", 1)
+    monkeypatch.setattr(run_work, "ARRAY_FILES_MAX", 1)
     price = run("--each in/0.txt --out trial --env A=1 show.wat")["paid_micro"]
     line = f"--each 'in/*' --budget {8 * price} show.wat"
     said = run(line, 36)

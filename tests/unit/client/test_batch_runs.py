@@ -20,9 +20,10 @@ from quorate.client.batches.records import Batch, BatchProgress, BatchRun, open_
 from quorate.client.batches.terms import read_vote_terms
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import QUORUM, Fitted
-from quorate.client.each.batch_runs import BatchRuns
+from quorate.client.each.batch_runs import feed_batch
 from quorate.client.each.file_drafts import find_files
 from quorate.client.each.file_results import open_results
+from quorate.client.each.run_work import RunWork
 from quorate.client.keys.keyring import Keyring
 from quorate.client.results.array_elements import Element
 from quorate.model.network import NEW_NETWORK_LIMITS
@@ -121,7 +122,7 @@ def feed(batch: Batch, client: FakeClient, runs: int, jobs_max: int = 100) -> Ba
     batch.begin(order, batch.list_runs() if batch.exists() else fresh)
     steps = itertools.count()
     with open_results(drafts, None) as results:
-        BatchRuns(drafts, results, batch).feed(client, lambda: next(steps) < STEPS_MAX)
+        feed_batch(client, batch, RunWork(drafts, results), lambda: next(steps) < STEPS_MAX)
     return batch.read_progress()
 
 

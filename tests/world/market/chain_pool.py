@@ -67,7 +67,7 @@ class Figures(NamedTuple):
 
 
 class SegmentBatch(DraftBatch):
-    """Starts the next segment of a run in the order of `ChainRuns`. `outputs` has the results of finished runs."""
+    """Starts the next segment of a run in the order of `ChainWork`. `outputs` has the results of finished runs."""
 
     def __init__(self, work: LongWork, drafts: list[Draft], quote) -> None:
         super().__init__(drafts, quote)

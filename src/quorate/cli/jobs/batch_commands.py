@@ -20,6 +20,7 @@ from quorate.client.batches.records import (
     ESTIMATE_RUNS_MIN,
     UNDER_WAY,
     Batch,
+    BatchKind,
     BatchProgress,
     BatchRun,
     RunState,
@@ -114,7 +115,7 @@ def show_status(batch: Batch, *, watch: bool, is_json: bool) -> int:
     if is_json:
         render.say_json(msgspec.structs.asdict(progress) | refutation)
         return 0
-    is_single = batch.read_order().is_single_chain
+    is_single = batch.read_order().kind is BatchKind.CHAIN
     render.say(f"{'chain' if is_single else 'batch'}: {batch.id}")
     render.say(f"name: {render.printable(progress.name)}")
     render.say(f"{'state' if is_single else 'runs'}: {describe_progress(progress)}")
@@ -133,7 +134,7 @@ def show_status(batch: Batch, *, watch: bool, is_json: bool) -> int:
 
 def warn_of_refuted_segment(batch: Batch) -> dict[str, str]:
     """Warn if the user's node reports that a jury has refuted a segment of a single chain. Return that for --json."""
-    if not batch.read_order().is_single_chain:
+    if batch.read_order().kind is not BatchKind.CHAIN:
         return {}
     from quorate.cli.jobs.refutation import find_first_refutation  # slow imports, which other batches do not need
     from quorate.client.chains.store import Chain
@@ -161,7 +162,7 @@ def print_segment_notes(batch: Batch) -> None:
 def add_other_results(batch: Batch, progress: BatchProgress) -> BatchProgress:
     """Return the progress with a note on what the directory of the results holds from earlier commands."""
     order = batch.read_order()
-    if not order.pattern:
+    if not order.kind.saves_elements:
         return progress
     from quorate.client.each.file_drafts import name_result_folders  # slow imports, which `list` does not need
     from quorate.client.each.file_results import list_other_results

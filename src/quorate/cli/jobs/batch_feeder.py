@@ -13,6 +13,7 @@ import signal
 import sys
 import time
 import traceback
+from collections.abc import Callable, Iterator
 from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -21,10 +22,11 @@ import msgspec
 
 from quorate import errors
 from quorate.client.batches import batch_process
-from quorate.client.batches.records import Batch, BatchOrder
+from quorate.client.batches.records import Batch, BatchKind, BatchOrder
 
 if TYPE_CHECKING:
     from quorate.client.each.file_drafts import FileDrafts
+    from quorate.client.each.run_work import RunWork
 
 RETRY_S = 2
 PASSING_ERRORS = (errors.WorldError, errors.UnknownJob, errors.TooFast)
@@ -58,44 +60,44 @@ def _redraft(batch: Batch, order: BatchOrder) -> FileDrafts:
     return drafts
 
 
-def _feed_chains(batch: Batch, order: BatchOrder) -> None:
-    from quorate.client.blocking import connect
-    from quorate.client.chains.chain_runs import ChainDrafts, ChainRuns
+@contextlib.contextmanager
+def _open_work(batch: Batch, redraft: Callable[[], FileDrafts]) -> Iterator[RunWork]:
+    """Yield the work for the batch's kind. Its imports are slow, and only the process that works needs them."""
+    from quorate.client.chains.chain_runs import ChainDrafts, ChainWork
+    from quorate.client.each.call_runs import CallWork
     from quorate.client.each.file_results import open_results
-    from quorate.client.each.file_runs import RunEndings
+    from quorate.client.each.run_work import RunEndings, RunWork
 
-    if order.pattern:
-        _enter_directory(order)
-    drafts = ChainDrafts(batch, cache(partial(_redraft, batch, order)))
+    order = batch.read_order()
+    if order.kind is BatchKind.CALLS:
+        yield CallWork(batch)
+        return
+    if order.kind is BatchKind.CHAIN:
+        yield ChainWork(ChainDrafts(batch, redraft), RunEndings(), batch)
+        return
+    # `result` prints this directory even if no run writes anything. Saving a result reports any error.
+    with contextlib.suppress(OSError):
+        Path(order.results).mkdir(parents=True, exist_ok=True)
+    _enter_directory(order)
     out = Path(order.out) if order.out else None
-    saving = open_results(drafts, out) if order.pattern else contextlib.nullcontext(RunEndings())
-    with connect() as compute, saving as results:
-        ChainRuns(drafts, results, batch).feed(compute, partial(batch_process.is_wanted, batch))
+    if order.checkpoint_exit_code:  # a chain that has begun needs none of the user's files, so they are read later
+        chains = ChainDrafts(batch, redraft)
+        with open_results(chains, out) as results:
+            yield ChainWork(chains, results, batch)
+    else:
+        with open_results(redraft(), out) as results:
+            yield RunWork(redraft(), results)
 
 
 def _feed(batch: Batch) -> None:
     from quorate.client.blocking import connect
-    from quorate.client.each.batch_runs import BatchRuns
-    from quorate.client.each.call_runs import CallRuns
-    from quorate.client.each.file_results import open_results
+    from quorate.client.each.batch_runs import feed_batch
 
-    drafts = None
+    redraft = cache(lambda: _redraft(batch, batch.read_order()))
     while batch_process.is_wanted(batch):
         try:
-            order = batch.read_order()
-            if order.function:
-                with connect() as compute:
-                    CallRuns(batch).feed(compute, partial(batch_process.is_wanted, batch))
-                return
-            # `result` prints this directory even if no run writes anything. Saving a result reports any error.
-            with contextlib.suppress(OSError):
-                Path(order.results).mkdir(parents=True, exist_ok=True)
-            if order.checkpoint_exit_code:
-                _feed_chains(batch, order)
-                return
-            drafts = drafts or _redraft(batch, order)
-            with connect() as compute, open_results(drafts, Path(order.out) if order.out else None) as results:
-                BatchRuns(drafts, results, batch).feed(compute, partial(batch_process.is_wanted, batch))
+            with _open_work(batch, redraft) as work, connect() as compute:
+                feed_batch(compute, batch, work, partial(batch_process.is_wanted, batch))
             return
         except errors.DiskFull as error:  # its fix is for a command that has ended
             _pause(batch, f"free disk space: {error.message}")

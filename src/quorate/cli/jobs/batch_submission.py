@@ -20,7 +20,6 @@ from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.options.job_options import JobOptions
 from quorate.cli.options.option_checks import list_typed
 from quorate.cli.terminal import foreground, render
-from quorate.client.batches import batch_process
 from quorate.client.batches.quoted_odds import (
     SEGMENTS_ADD_UP,
     BatchOdds,
@@ -34,13 +33,13 @@ from quorate.client.batches.records import (
     ID_CHARACTERS,
     UNDER_WAY,
     Batch,
+    BatchKind,
     BatchOrder,
     BatchRun,
     find_batch,
     list_batches,
-    open_batch,
 )
-from quorate.client.batches.starting import claim_batch, start_batch
+from quorate.client.batches.starting import BatchRequest, launch_batch
 from quorate.client.batches.terms import compute_batch_most_micro, compute_most_micro, read_vote_terms
 from quorate.client.blocking import connect
 from quorate.client.chains.chain_runs import list_emptied_runs, require_same_terms, store_terms, with_proof
@@ -83,56 +82,84 @@ class Submitted(NamedTuple):
 
 def submit_batch(words: Sequence[str], options: JobOptions, wanted: BatchOptions, output: OutputOptions) -> Submitted:
     """Start the batch, or continue the one that the same command has started before."""
-    assert wanted.each is not None
     if options.checkpoint_exit_code is not None and options.proof != OWN.method:
         options = dataclasses.replace(options, away=True)  # `run` needs it for a script, and must find the same chains
-    out = destination(wanted.out).folder
-    results = (out or Path()) / ELEMENTS_FOLDER
-    with run_summary.holding_notes():
-        drafts = draft_each(find_files(wanted.each, results), words, options, results, here=False)
-        name = digest("draft", drafts.identity, os.fsencode(os.path.realpath(results)), os.fsencode(wanted.each)).hex()
-        earlier = None if wanted.force else find_batch(name[:ID_CHARACTERS])
-        asked = draft_first_job(_draft_largest(drafts), options, earlier)
-        fitted = fit_first_job(asked, COLLUDERS_PER_MILLE)
-    emptied = _continue_chains(earlier, drafts) if earlier and asked.segment else set()
-    batch = open_batch(name[:ID_CHARACTERS])
-    with claim_batch(batch, name) as lock:
-        if lock is None:
-            has_same_files = [run.digest for run in batch.list_runs()] == drafts.names
-            is_same = has_same_files and drafts.settings == batch.read_order().settings
-            return describe_running(batch, options, is_same=is_same and not wanted.force)
-        _require_own_directory(batch, results)
-        is_same = not batch.exists() or batch.read_order().settings == drafts.settings
-        if not (is_same or wanted.force):
+    request = _EachRequest(words, options, wanted, output)
+    batch, outcome = launch_batch(request)
+    if outcome == "running":
+        return describe_running(batch)
+    missing = len(request.missing)
+    total = len(request.drafts.files)
+    count = render.plural(missing, "run") + (f" of {total:,}" if missing < total else "")
+    return describe_started(batch, f"batch {batch.id}: {count}")
+
+
+class _EachRequest(BatchRequest):
+    """A batch whose runs save their files in `elements/`. The constructor drafts and quotes it."""
+
+    def __init__(self, words: Sequence[str], options: JobOptions, wanted: BatchOptions, output: OutputOptions) -> None:
+        assert wanted.each is not None
+        self._words = words
+        self._options = options
+        self._wanted = wanted
+        self._output = output
+        self._out = destination(wanted.out).folder
+        self._results = (self._out or Path()) / ELEMENTS_FOLDER
+        self.variables = [name for name in options.env if "=" not in name]
+        self.missing: list[int] = []
+        """The places of the runs whose results are not saved, once the batch is planned."""
+        with run_summary.holding_notes():
+            self.drafts = draft_each(find_files(wanted.each, self._results), words, options, self._results, here=False)
+            place = os.fsencode(os.path.realpath(self._results))
+            self.digest = digest("draft", self.drafts.identity, place, os.fsencode(wanted.each)).hex()
+            earlier = None if wanted.force else find_batch(self.digest[:ID_CHARACTERS])
+            self._asked = draft_first_job(_draft_largest(self.drafts), options, earlier)
+            self._fitted = fit_first_job(self._asked, COLLUDERS_PER_MILLE)
+        self._are_chains = bool(self._asked.segment)
+        self._emptied = _continue_chains(earlier, self.drafts) if earlier and self._are_chains else set()
+
+    def require_same(self, batch: Batch) -> None:
+        has_same_runs = [run.digest for run in batch.list_runs()] == self.drafts.names
+        is_same = has_same_runs and self.drafts.settings == batch.read_order().settings
+        require_same_command(batch, self._options, is_same=is_same and not self._wanted.force)
+
+    def plan(self, batch: Batch) -> list[BatchRun]:
+        drafts = self.drafts
+        is_forced = self._wanted.force
+        _require_own_directory(batch, self._results)
+        has_same_settings = not batch.exists() or batch.read_order().settings == drafts.settings
+        if not (has_same_settings or is_forced):
             message = f"batch {batch.id} was started with another time zone or other environment variables"
-            fix = "restore them to continue it, or pass --force to run all files again"
+            fix = "restore them to continue it, or pass --force to run everything again"
             raise errors.ContradictoryOptions(message, field="each", fix=fix)
         runs = [BatchRun(place, file.name, drafts.names[place]) for place, file in enumerate(drafts.files)]
-        with open_results(drafts, out) as saved:
-            missing = saved.list_missing(is_forced=wanted.force)
-        emptied &= {drafts.names[place] for place in missing}
-        if is_same and not (asked.segment and wanted.force):
-            planned = plan_runs(batch, runs, set(missing), is_forced=wanted.force)
-            runs = [fresh if fresh.digest in emptied else run for fresh, run in zip(runs, planned, strict=True)]
-        order = msgspec.structs.replace(
-            build_order(name, words, options, fitted),
-            name=drafts.template.name,
-            pattern=wanted.each,
-            out=str(out) if out else None,
-            results=os.path.abspath(results),
-            settings=drafts.settings,
-            image=drafts.image,
-        )
-        if not output.json:
-            announce(fitted, len(runs))
-        if asked.segment:
+        with open_results(drafts, self._out) as saved:
+            self.missing = saved.list_missing(is_forced=is_forced)
+        self._emptied &= {drafts.names[place] for place in self.missing}
+        if not has_same_settings or (self._are_chains and is_forced):  # none of the earlier jobs is of any use
+            return runs
+        planned = plan_runs(batch, runs, set(self.missing), is_forced=is_forced)
+        return [fresh if fresh.digest in self._emptied else run for fresh, run in zip(runs, planned, strict=True)]
+
+    def store(self, batch: Batch, runs: Sequence[BatchRun]) -> BatchOrder:
+        if not self._output.json:
+            announce(self._fitted, len(runs))
+        if self._are_chains:
+            kept = () if self._wanted.force else {*self.drafts.names} - self._emptied
             with connect() as compute:
-                store_terms(compute, batch, asked, fitted.draft, () if wanted.force else {*drafts.names} - emptied)
-        feeder = start_batch(batch, lock, order, runs, [name for name in options.env if "=" not in name])
+                store_terms(compute, batch, self._asked, self._fitted.draft, kept)
+        return msgspec.structs.replace(
+            build_order(self.digest, self._words, self._options, self._fitted),
+            name=self.drafts.template.name,
+            pattern=self._wanted.each or "",
+            out=str(self._out) if self._out else None,
+            results=os.path.abspath(self._results),
+            settings=self.drafts.settings,
+            image=self.drafts.image,
+        )
+
+    def report_start(self, batch: Batch, runs: Sequence[BatchRun]) -> None:
         foreground.on_interruption(f"interrupted; batch {batch.id} goes on, and quorate cancel {batch.id} stops it")
-    batch_process.await_start(batch, feeder)
-    count = render.plural(len(missing), "run") + (f" of {len(runs):,}" if len(missing) < len(runs) else "")
-    return describe_started(batch, f"batch {batch.id}: {count}")
 
 
 def _continue_chains(batch: Batch, drafts: FileDrafts) -> set[str]:
@@ -263,16 +290,22 @@ def plan_runs(batch: Batch, wanted: Sequence[BatchRun], missing: set[int], *, is
     return runs
 
 
-def describe_running(batch: Batch, options: JobOptions, *, is_same: bool) -> Submitted:
-    """Describe a batch that another command has started. Raise WorldError if this command asks for something else."""
+def _name_batch(batch: Batch) -> str:
+    return f"{'chain' if batch.read_order().kind is BatchKind.CHAIN else 'batch'} {batch.id}"
+
+
+def require_same_command(batch: Batch, options: JobOptions, *, is_same: bool) -> None:
+    """Raise WorldError unless the running batch has these options, and `is_same` says that it has the same inputs."""
     typed = msgspec.json.decode(msgspec.json.encode(list_typed(options), enc_hook=str))
     order = batch.read_order()
-    what = f"{'chain' if order.is_single_chain else 'batch'} {batch.id}"
     if not is_same or typed != order.options:
-        message = f"{what} is already running this program, with other files or options"
+        message = f"{_name_batch(batch)} is already running this program, with other files or options"
         fix = f"wait until it ends, or run quorate cancel {batch.id}; then submit it again"
-        raise errors.WorldError(message, field="job" if order.is_single_chain else "each", fix=fix)
-    return Submitted(batch, "running", f"{what} was started before; nothing was added")
+        raise errors.WorldError(message, field="job" if order.kind is BatchKind.CHAIN else "each", fix=fix)
+
+
+def describe_running(batch: Batch) -> Submitted:
+    return Submitted(batch, "running", f"{_name_batch(batch)} was started before; nothing was added")
 
 
 def quote_batch(words: Sequence[str], options: JobOptions, pattern: str, share: int, output: OutputOptions) -> int:

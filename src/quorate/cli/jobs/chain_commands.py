@@ -24,9 +24,16 @@ from quorate.cli.options.job_options import JobOptions
 from quorate.cli.options.option_checks import list_typed
 from quorate.cli.terminal import foreground, render
 from quorate.cli.terminal.transfer_display import TransferDisplay
-from quorate.client.batches import batch_process
-from quorate.client.batches.records import ID_CHARACTERS, Batch, BatchRun, find_batch, list_batches, open_batch
-from quorate.client.batches.starting import claim_batch, start_batch
+from quorate.client.batches.records import (
+    ID_CHARACTERS,
+    Batch,
+    BatchKind,
+    BatchOrder,
+    BatchRun,
+    find_batch,
+    list_batches,
+)
+from quorate.client.batches.starting import BatchRequest, claim_batch, launch_batch
 from quorate.client.blocking import connect
 from quorate.client.chains import rules
 from quorate.client.chains.chain_runs import (
@@ -66,7 +73,7 @@ def _list_alike_chains(words: Sequence[str]) -> Iterator[Batch]:
     """Yield the single chains that began with these words in the current directory, the latest first."""
     for batch in list_batches():
         order = batch.read_order()
-        if order.is_single_chain and (order.directory, order.words) == (os.getcwd(), tuple(words)):
+        if order.kind is BatchKind.CHAIN and (order.directory, order.words) == (os.getcwd(), tuple(words)):
             yield batch
 
 
@@ -105,7 +112,7 @@ class ChainCommand:
     def _exit_code(self) -> int:
         return self.options.checkpoint_exit_code or 0
 
-    def _identify(self) -> str:
+    def identify(self) -> str:
         return rules.identify_chain(self.draft, self.words, list_typed(self.options)).hex()
 
     def submit(self) -> int:
@@ -113,51 +120,17 @@ class ChainCommand:
 
     def _start(self) -> Submitted:
         """Start the chain, or continue the one that the same command has started before."""
-        run = BatchRun(0, self.draft.name, self._identify())
-        name = digest("draft", run.digest.encode(), os.getcwdb()).hex()
-        earlier = None if self.is_forced else find_batch(name[:ID_CHARACTERS])
-        packages = rules.digest_packages(self.draft)
-        if earlier and (earlier.read_order().digest != name or list_emptied_runs(earlier)):
-            earlier = None
-        if earlier:
-            require_same_terms(earlier, self.draft, [run.digest], packages)
-        if earlier and earlier.read_progress().done:
-            chain_results.load_state(Chain(earlier, run.digest))  # the node may have lost its large files
+        request = _ChainRequest(self)
+        if (earlier := request.earlier) and earlier.read_progress().done:
+            chain_results.load_state(Chain(earlier, request.run.digest))  # the node may have lost its large files
             return Submitted(earlier, "finished", f"chain {earlier.id} has its result already; --force runs it again")
         if earlier:
-            batch_submission.note_kept_packages(earlier, packages)
-        asked = batch_submission.draft_first_job(self.draft, self.options, earlier)
-        batch = open_batch(name[:ID_CHARACTERS])
-        chain = Chain(batch, run.digest)
-        with claim_batch(batch, name) as lock:
-            if lock is None:
-                return batch_submission.describe_running(batch, self.options, is_same=not self.is_forced)
-            fitted = batch_submission.fit_first_job(asked, COLLUDERS_PER_MILLE)
-            if not self.output.json:
-                batch_submission.announce(fitted, runs=1)
-            runs = batch_submission.plan_runs(batch, [run], {0}, is_forced=False) if earlier else [run]
-            with connect() as compute, TransferDisplay(json=self.output.json) as display:
-                compute.report_uploads(display)
-                store_terms(compute, batch, asked, fitted.draft, [run.digest] if earlier else ())
-                if not chain.exists():
-                    self._note_other_chain(batch)
-                    begin_chain(compute, chain, fitted.draft, packages)
-            order = batch_submission.build_order(name, self.words, self.options, fitted)
-            what = f"chain {batch.id}" + (f" from segment {done + 1:,}" if (done := chain.count_segments()) else "")
-            feeder = start_batch(batch, lock, order, runs)
-            foreground.on_interruption(f"interrupted; chain {batch.id} goes on, and quorate cancel {batch.id} stops it")
-        batch_process.await_start(batch, feeder)
-        return batch_submission.describe_started(batch, what)
-
-    def _note_other_chain(self, batch: Batch) -> None:
-        """Say so if the user may expect this command to continue a chain, but it begins a new one."""
-        for other in _list_alike_chains(self.words):
-            if other.id != batch.id:
-                progress = other.read_progress()
-                if progress.chain and (progress.chain.done or not progress.is_over) and not progress.done:
-                    cause = f"the program, its files or its options differ from those of chain {other.id}"
-                    render.note_field("note", f"this is a new chain that begins with segment 1, because {cause}")
-                return
+            batch_submission.note_kept_packages(earlier, request.packages)
+        batch, outcome = launch_batch(request)
+        if outcome == "running":
+            return batch_submission.describe_running(batch)
+        start = f" from segment {request.done + 1:,}" if request.done else ""
+        return batch_submission.describe_started(batch, f"chain {batch.id}{start}")
 
     def run_at_providers(self, where: Destination, allowance: RunAllowance) -> int:
         """Start the chain, wait for it, and deliver its result. Raises RunAgain."""
@@ -207,7 +180,7 @@ class ChainCommand:
     def run_here(self, where: Destination, place: Place) -> int:
         """Run the chain on this machine, and deliver its result. Raises RunAgain."""
         began_s = time.monotonic()
-        with open_local_chain(self._identify(), is_forced=self.is_forced) as chain:
+        with open_local_chain(self.identify(), is_forced=self.is_forced) as chain:
             ready = pack_for_this_machine(self.draft)
             announce(ready, self.output)
             foreground.on_interruption("interrupted; the same command continues after the last finished segment")
@@ -252,3 +225,55 @@ class ChainCommand:
         if not self.output.json:
             live.finish(ran.elements[0].written if is_live else b"", ran.logs[0], with_remarks=False)
         return ran
+
+
+class _ChainRequest(BatchRequest):
+    """The batch of a single chain. `earlier` is the batch whose chain the command continues, if there is one."""
+
+    def __init__(self, command: ChainCommand) -> None:
+        self._command = command
+        self.run = BatchRun(0, command.draft.name, command.identify())
+        self.digest = digest("draft", self.run.digest.encode(), os.getcwdb()).hex()
+        self.packages = rules.digest_packages(command.draft)
+        self.done = 0
+        """The number of segments that the chain had when it was stored."""
+        self.earlier = None if command.is_forced else find_batch(self.digest[:ID_CHARACTERS])
+        if self.earlier and (self.earlier.read_order().digest != self.digest or list_emptied_runs(self.earlier)):
+            self.earlier = None
+        if self.earlier:
+            require_same_terms(self.earlier, command.draft, [self.run.digest], self.packages)
+
+    def require_same(self, batch: Batch) -> None:
+        batch_submission.require_same_command(batch, self._command.options, is_same=not self._command.is_forced)
+
+    def plan(self, batch: Batch) -> list[BatchRun]:
+        return batch_submission.plan_runs(batch, [self.run], {0}, is_forced=False) if self.earlier else [self.run]
+
+    def store(self, batch: Batch, runs: Sequence[BatchRun]) -> BatchOrder:
+        command = self._command
+        asked = batch_submission.draft_first_job(command.draft, command.options, self.earlier)
+        fitted = batch_submission.fit_first_job(asked, COLLUDERS_PER_MILLE)
+        if not command.output.json:
+            batch_submission.announce(fitted, runs=1)
+        chain = Chain(batch, self.run.digest)
+        with connect() as compute, TransferDisplay(json=command.output.json) as display:
+            compute.report_uploads(display)
+            store_terms(compute, batch, asked, fitted.draft, [self.run.digest] if self.earlier else ())
+            if not chain.exists():
+                self._note_other_chain(batch)
+                begin_chain(compute, chain, fitted.draft, self.packages)
+        self.done = chain.count_segments()
+        return batch_submission.build_order(self.digest, command.words, command.options, fitted)
+
+    def report_start(self, batch: Batch, runs: Sequence[BatchRun]) -> None:
+        foreground.on_interruption(f"interrupted; chain {batch.id} goes on, and quorate cancel {batch.id} stops it")
+
+    def _note_other_chain(self, batch: Batch) -> None:
+        """Say so if the user may expect this command to continue a chain, but it begins a new one."""
+        for other in _list_alike_chains(self._command.words):
+            if other.id != batch.id:
+                progress = other.read_progress()
+                if progress.chain and (progress.chain.done or not progress.is_over) and not progress.done:
+                    cause = f"the program, its files or its options differ from those of chain {other.id}"
+                    render.note_field("note", f"this is a new chain that begins with segment 1, because {cause}")
+                return

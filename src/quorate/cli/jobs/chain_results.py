@@ -17,7 +17,7 @@ from quorate.cli.jobs.result_output import Destination, ended, ends_as_data, sav
 from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.terminal import foreground, render
 from quorate.cli.terminal.output_files import RECEIPT, write_whole
-from quorate.client.batches.records import Batch, BatchProgress, BatchRun
+from quorate.client.batches.records import Batch, BatchKind, BatchProgress, BatchRun
 from quorate.client.blocking import connect
 from quorate.client.chains.rules import JoinedRun, join_segments
 from quorate.client.chains.store import Chain, SegmentRow
@@ -134,7 +134,7 @@ def describe_failure(progress: BatchProgress, error: errors.QuorateError) -> dic
 def show_result(batch: Batch, where: Destination, output: OutputOptions) -> int:
     """Deliver the result of a batch of chains. For a chain that has not succeeded, save its latest state instead."""
     progress = batch_commands.read_progress(batch)
-    is_single = batch.read_order().is_single_chain
+    is_single = batch.read_order().kind is BatchKind.CHAIN
     error = batch_commands.find_error(batch, progress) if progress.is_over else None
     if not is_single and (where.exit_code or (where.folder and not error)):
         message = "a batch saves its results where quorate submit was told to; --out is only for unfinished chains"
@@ -163,7 +163,7 @@ def show_result(batch: Batch, where: Destination, output: OutputOptions) -> int:
 def _name_runs(batch: Batch) -> list[tuple[BatchRun, str]]:
     """Return each run with its name, which is that of its directory in `elements/`, or empty for a single chain."""
     runs = batch.list_runs()
-    if batch.read_order().is_single_chain:
+    if batch.read_order().kind is BatchKind.CHAIN:
         return [(runs[0], "")]
     files = describe_files([run.file for run in runs])
     return [(run, file.folder.removeprefix(f"{ELEMENTS_FOLDER}/")) for run, file in zip(runs, files, strict=True)]
@@ -196,7 +196,7 @@ def write_receipts(batch: Batch, out: Path | None, output: OutputOptions) -> int
     if not (chains := [(chain, name) for chain, name in chains if chain.count_segments()]):
         fix = f"see quorate status {batch.id}"
         raise errors.NotFinished("no segment has a result yet, so there is no receipt", field="job", fix=fix)
-    is_single = batch.read_order().is_single_chain
+    is_single = batch.read_order().kind is BatchKind.CHAIN
     if str(out) == "-":
         if not is_single:
             raise errors.InvalidField("each file has its own receipt", field="out", fix="pass --out a directory")

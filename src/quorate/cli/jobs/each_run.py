@@ -8,7 +8,7 @@ import time
 from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from quorate import errors
 from quorate.cli.jobs import run_summary
@@ -21,14 +21,17 @@ from quorate.cli.options.job_options import JobOptions
 from quorate.cli.options.option_checks import list_typed
 from quorate.cli.terminal import foreground, render
 from quorate.client.blocking import connect
-from quorate.client.chains.local_chains import LocalChainRuns
+from quorate.client.chains.local_chains import LocalChainWork
 from quorate.client.chains.rules import digest_packages, identify_chain
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, Fitted
 from quorate.client.drafting.input_sources import is_contract
 from quorate.client.drafting.request_to_job import builder_of, is_function, is_model
 from quorate.client.each.file_drafts import EachFile, FileDrafts, find_files
 from quorate.client.each.file_results import UNCHECKED_FOLDER, Ending, FileResults, list_other_results, open_results
-from quorate.client.each.file_runs import FileRuns
+from quorate.client.each.file_runs import NewJobs, run_away, run_here
+from quorate.client.each.pacing import Pacing
+from quorate.client.each.run_work import RunWork
+from quorate.client.functions.map_progress import MapProgress
 from quorate.client.records.draft_origin import image_as_data
 from quorate.client.results.remarks import summarize_remarks
 from quorate.files.file_formatting import some
@@ -39,6 +42,16 @@ from quorate.model.runs.step_array import ELEMENTS_FOLDER, PLACEHOLDER
 from quorate.model.units import MicroCredits
 from quorate.scripts.job_files import placed
 from quorate.scripts.steps.job_step import is_step
+
+
+class Finished(NamedTuple):
+    """What a command has done, for its report."""
+
+    drafts: FileDrafts
+    results: FileResults
+    work: RunWork
+    new: NewJobs
+    elapsed_ms: int
 
 
 @foreground.interrupt_on_termination()
@@ -52,36 +65,40 @@ def run_each(
     with run_summary.holding_notes():
         drafts = draft_each(find_files(result_options.each, folder), words, options, folder, here)
     with open_results(drafts, where.folder) as results:
-        show = partial(_show_log, output)
-        missing = results.list_missing(is_forced=result_options.force)
-        exit_code = options.checkpoint_exit_code
-        make_runs = partial(LocalChainRuns, exit_code=exit_code) if exit_code else FileRuns
-        runs = make_runs(drafts, results, missing, show, is_forced=result_options.force)
-        again = "the same command" + (" without --force" if result_options.force else "")
-        with _printing_remarks(drafts, runs, output):
+        is_forced = result_options.force
+        missing = results.list_missing(is_forced=is_forced)
+        progress = MapProgress(drafts.template.name, len(missing), has_parts=True, unit="files")
+        show = partial(_show_log, progress, output)
+        work = RunWork(drafts, results, show)
+        if exit_code := options.checkpoint_exit_code:
+            work = LocalChainWork(drafts, results, show, exit_code=exit_code, is_forced=is_forced)
+        again = "the same command" + (" without --force" if is_forced else "")
+        new = NewJobs()
+        with _printing_remarks(drafts, work, output):
             if here:
                 foreground.on_interruption(f"interrupted; {again} continues")
-                runs.run_here()
-            elif not runs.is_over:
+                run_here(work, missing, progress)
+            elif missing:
                 foreground.on_interruption(f"interrupted; started jobs keep running, and {again} continues with them")
+                pacing = Pacing(options.budget, results.earlier_micro, partial(_announce, drafts, len(missing), output))
                 with connect() as compute:
-                    runs.run_away(compute, options.budget, partial(_announce, drafts, runs.count, output))
-    return _report(drafts, results, runs, int(1000 * (time.monotonic() - began)), where, output)
+                    new = run_away(compute, work, missing, pacing, progress, is_forced=is_forced)
+    return _report(Finished(drafts, results, work, new, int(1000 * (time.monotonic() - began))), where, output)
 
 
 @contextlib.contextmanager
-def _printing_remarks(drafts: FileDrafts, runs: FileRuns, output: OutputOptions) -> Iterator[None]:
+def _printing_remarks(drafts: FileDrafts, work: RunWork, output: OutputOptions) -> Iterator[None]:
     """Print the remarks even after an interruption, because the next command does not look at finished runs again."""
     try:
         yield
     finally:
         if not output.json:
-            for line in _summarize_remarks(drafts, runs):
+            for line in _summarize_remarks(drafts, work):
                 render.note_field("note", line)
 
 
-def _summarize_remarks(drafts: FileDrafts, runs: FileRuns) -> list[str]:
-    return summarize_remarks({drafts.files[place].name: runs.remarks[place] for place in sorted(runs.remarks)})
+def _summarize_remarks(drafts: FileDrafts, work: RunWork) -> list[str]:
+    return summarize_remarks({drafts.files[place].name: work.remarks[place] for place in sorted(work.remarks)})
 
 
 def draft_each(
@@ -131,8 +148,9 @@ def draft_each(
     return drafts
 
 
-def _show_log(output: OutputOptions, text: str) -> None:
+def _show_log(progress: MapProgress, output: OutputOptions, text: str) -> None:
     if not output.json:
+        progress.clear()
         render.note(text)
 
 
@@ -150,9 +168,8 @@ def _announce(drafts: FileDrafts, count: int, output: OutputOptions, first: Fitt
     render.note_field("each", line)
 
 
-def _report(
-    drafts: FileDrafts, results: FileResults, runs: FileRuns, elapsed_ms: int, where: Destination, output: OutputOptions
-) -> int:
+def _report(finished: Finished, where: Destination, output: OutputOptions) -> int:
+    drafts, results, work, new, elapsed_ms = finished
     endings = dict(sorted(results.endings.items()))
     failed = {drafts.files[place].name: ending for place, ending in endings.items() if ending.error}
     error = next((ending.error for ending in failed.values()), None)
@@ -160,10 +177,11 @@ def _report(
     other_results = _list_other_results(drafts, endings, where)
     if output.json:
         elements = [_describe(file, endings.get(place), where) for place, file in enumerate(drafts.files)]
-        for place, remarks in runs.remarks.items():
-            elements[place]["remarks"] = list(map(str, remarks))
-        spent = {"elapsed_ms": elapsed_ms, "paid_micro": runs.paid_micro, "paid_before_micro": results.earlier_micro}
-        notes = [*_summarize_remarks(drafts, runs), *results.notes, *runs.list_shown_notes(), *other_results]
+        for place, remarks in work.remarks.items():
+            if remarks:
+                elements[place]["remarks"] = list(map(str, remarks))
+        spent = {"elapsed_ms": elapsed_ms, "paid_micro": new.paid_micro, "paid_before_micro": results.earlier_micro}
+        notes = [*_summarize_remarks(drafts, work), *results.notes, *sorted(work.noted), *other_results]
         rest: dict[str, object] = {"notes": notes} if notes else {}
         if drafts.template.votes_on_files:
             rest["unchecked"] = {"directory": unchecked}
@@ -178,7 +196,7 @@ def _report(
             parts.append(f"{unchanged:,} unchanged")
         if results.removed_count:
             parts.append(f"removed {render.plural(results.removed_count, 'earlier result')} of failed runs")
-        parts += _describe_cost(drafts, results, runs, elapsed_ms)
+        parts += _describe_cost(finished)
         if drafts.template.votes_on_files:
             parts.append(f"the logs, the printed output and other files are unchecked, in {unchecked}/")
         if results.notes:
@@ -193,14 +211,15 @@ def _report(
     return ended(error, tuple(ending.element for ending in failed.values() if ending.element), where, output)
 
 
-def _describe_cost(drafts: FileDrafts, results: FileResults, runs: FileRuns, elapsed_ms: int) -> list[str]:
+def _describe_cost(finished: Finished) -> list[str]:
+    drafts, results, work, new, elapsed_ms = finished
     if drafts.template.is_here:
         return [run_summary.done_here(elapsed_ms)]
-    parts = [f"in {render.duration(elapsed_ms)}, as {render.plural(len(runs.jobs), 'new job')}"]
-    if runs.agreed:
-        parts.append(f"at least {min(runs.agreed)} agree on each" if min(runs.agreed) > 1 else "without a vote")
+    parts = [f"in {render.duration(elapsed_ms)}, as {render.plural(new.jobs, 'new job')}"]
+    if work.agreed:
+        parts.append(f"at least {min(work.agreed)} agree on each" if min(work.agreed) > 1 else "without a vote")
     before = f", and {in_credits(results.earlier_micro, rough=True)} before" if results.earlier_micro else ""
-    return [*parts, in_credits(runs.paid_micro, rough=True) + before]
+    return [*parts, in_credits(new.paid_micro, rough=True) + before]
 
 
 def _list_other_results(drafts: FileDrafts, endings: dict[int, Ending], where: Destination) -> list[str]:

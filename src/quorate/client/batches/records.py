@@ -11,6 +11,7 @@ import contextlib
 import os
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from enum import Enum, auto
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeVar
 
@@ -53,8 +54,25 @@ CREATE TABLE IF NOT EXISTS remarks (run TEXT NOT NULL, kind TEXT NOT NULL, line 
 
 RunState = Literal["waiting", "running", "done", "failed"]
 BatchState = Literal["starting", "running", "ended", "stopped", "cancelled"]
+UNFINISHED: tuple[RunState, ...] = ("waiting", "running")
 UNDER_WAY = ("starting", "running")
 _Fact = TypeVar("_Fact")
+
+
+class BatchKind(Enum):
+    """What the runs of a batch are."""
+
+    FILES = auto()
+    """One run for each file that a pattern matches."""
+    CALLS = auto()
+    """The calls of a function in a detached map. The batch's own directory has their results."""
+    CHAIN = auto()
+    """A single run that is a chain. The batch's database has its result."""
+
+    @property
+    def saves_elements(self) -> bool:
+        """Whether each run's files are saved in a directory of their own below `elements/`."""
+        return self not in (BatchKind.CALLS, BatchKind.CHAIN)
 
 
 class BatchOrder(msgspec.Struct, frozen=True, kw_only=True):
@@ -65,9 +83,7 @@ class BatchOrder(msgspec.Struct, frozen=True, kw_only=True):
     of a run at most `run_most_micro`, which is 0 if that is unknown. The batch's id is the start of `digest`, and
     `settings` is what `digest_settings` returns for its program.
 
-    A detached map has the name of its `function`, and no pattern or options. Its runs are calls, and `results` is the
-    batch's own directory. With a `checkpoint_exit_code`, each run is a chain (`client/chains/`). A single chain has
-    neither a pattern nor `results`.
+    With a `checkpoint_exit_code`, each run is a chain (`client/chains/`).
     """
 
     name: str
@@ -91,8 +107,11 @@ class BatchOrder(msgspec.Struct, frozen=True, kw_only=True):
     checkpoint_exit_code: int = 0
 
     @property
-    def is_single_chain(self) -> bool:
-        return bool(self.checkpoint_exit_code) and not self.pattern
+    def kind(self) -> BatchKind:
+        """The kind of the batch. Released orders do not store it, so it follows from the field that names the runs."""
+        if self.function:
+            return BatchKind.CALLS
+        return BatchKind.FILES if self.pattern else BatchKind.CHAIN
 
 
 class StoredError(msgspec.Struct, frozen=True):
@@ -421,7 +440,7 @@ class Batch:
         query = "SELECT COUNT(*), SUM(agreed > 1), SUM(elapsed_ms), MAX(ended_ms) FROM segments"
         with self.transaction() as database:
             done, agreed, elapsed_ms, ended_ms = (value or 0 for value in database.execute(query).fetchone())
-        if not order.is_single_chain:
+        if order.kind is not BatchKind.CHAIN:
             return ChainProgress(0, done, agreed, elapsed_ms)
         if activity.state in UNDER_WAY:
             elapsed_ms += max(0, now_ms() - max(ended_ms, activity.submitted_ms))

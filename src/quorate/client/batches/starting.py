@@ -1,18 +1,68 @@
-"""Starts a batch or continues an earlier one, for both `quorate submit --each` and `spawn_map`."""
+"""Starts a batch of any kind, or continues the one that the same request has started before."""
 
 from __future__ import annotations
 
 import contextlib
 import subprocess
+from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
-from typing import IO
+from pathlib import Path
+from typing import IO, Literal, NamedTuple
 
 import msgspec
 
 from quorate.client.batches import batch_process
-from quorate.client.batches.records import Batch, BatchOrder, BatchRun
+from quorate.client.batches.records import ID_CHARACTERS, UNFINISHED, Batch, BatchOrder, BatchRun, open_batch
 from quorate.client.batches.terms import compute_batch_most_micro
 from quorate.errors import WorldError
+
+
+class BatchRequest(ABC):
+    """What a command asks of the batch with the full id `digest`. `launch_batch` calls the methods in this order."""
+
+    digest: str
+    home: Path | None = None
+    variables: Sequence[str] = ()
+    """The names of the environment variables whose values the user has passed to the program."""
+
+    @abstractmethod
+    def require_same(self, batch: Batch) -> None:
+        """Raise WorldError unless the batch, which is running already, does what this request asks for."""
+
+    @abstractmethod
+    def plan(self, batch: Batch) -> list[BatchRun] | None:
+        """Return all runs of the batch, with their earlier jobs, or None to leave the batch as it is."""
+
+    @abstractmethod
+    def store(self, batch: Batch, runs: Sequence[BatchRun]) -> BatchOrder:
+        """Store what the feeder needs besides the runs and the order, and return the order."""
+
+    @abstractmethod
+    def report_start(self, batch: Batch, runs: Sequence[BatchRun]) -> None:
+        """Tell the user what is needed now that the batch goes on without this process."""
+
+
+class Launch(NamedTuple):
+    """A batch, and whether a request has `started` it, or has found it `running` or `ended`."""
+
+    batch: Batch
+    outcome: Literal["started", "running", "ended"]
+
+
+def launch_batch(request: BatchRequest) -> Launch:
+    """Claim, plan, store and start the batch. Raises the error that keeps its feeder from starting, if there is one."""
+    batch = open_batch(request.digest[:ID_CHARACTERS], request.home)
+    with claim_batch(batch, request.digest) as lock:
+        if lock is None:
+            request.require_same(batch)
+            return Launch(batch, "running")
+        runs = request.plan(batch)
+        if runs is None:
+            return Launch(batch, "ended")
+        feeder = start_batch(batch, lock, request.store(batch, runs), runs, request.variables)
+        request.report_start(batch, runs)
+    batch_process.await_start(batch, feeder)
+    return Launch(batch, "started")
 
 
 @contextlib.contextmanager
@@ -35,16 +85,14 @@ def claim_batch(batch: Batch, digest: str) -> Iterator[IO[bytes] | None]:
 def start_batch(
     batch: Batch, lock: IO[bytes], order: BatchOrder, runs: Sequence[BatchRun], variables: Sequence[str] = ()
 ) -> subprocess.Popen[bytes]:
-    """Store the batch and start its feeder. Without a budget, this sets the order's highest price.
-
-    `variables` names the environment variables whose values the user has passed to the program.
-    """
-    unfinished = [run for run in runs if run.state in ("waiting", "running")]
+    """Store the batch and start its feeder. Without a budget, this sets the order's highest price."""
+    unfinished = [run for run in runs if run.state in UNFINISHED]
     paid_micro = 0
     if batch.exists():
-        # No run would lead to the jobs of files that were edited or removed, so their prices are recorded now.
+        # The user may have edited or removed an input whose job is still under way. The new runs do not refer to that
+        # job, so nothing would ever collect it. Cancel it now, and count its price.
         kept = {"", *(run.key for run in unfinished)}
-        if dropped := [run for run in batch.list_runs(("waiting", "running")) if run.key not in kept]:
+        if dropped := [run for run in batch.list_runs(UNFINISHED) if run.key not in kept]:
             batch_process.cancel_jobs(batch, dropped)
         paid_micro = sum(batch.read_payments().values())
     if not order.has_budget:

@@ -9,24 +9,21 @@ import contextlib
 import dataclasses
 import os
 import time
-from collections import deque
 from collections.abc import Callable, Collection, Sequence
 from functools import cache
 
 import msgspec
 
 from quorate import errors
-from quorate.client.batches.records import Batch
+from quorate.client.batches.records import Batch, BatchKind
 from quorate.client.blocking import Quorate
 from quorate.client.chains import rules
 from quorate.client.chains.store import TERMS, Chain, SegmentRow, create_tables, list_chains
 from quorate.client.draft import Draft
-from quorate.client.drafting.defaults import Fitted
 from quorate.client.drafting.segment_drafts import draft_next_segment, require_voted_input
-from quorate.client.each.batch_runs import BatchRuns
 from quorate.client.each.file_drafts import EachFile, FileDrafts, describe_files
 from quorate.client.each.file_results import Ending
-from quorate.client.each.file_runs import OpenedRuns, RunResults, StartedFiles
+from quorate.client.each.run_work import OpenedRuns, RunResults, RunWork, StartedRuns, UndeliveredResultError
 from quorate.client.formatting.units import short
 from quorate.client.functions.part_window import Part
 from quorate.client.keys.keyring import keyring_of
@@ -57,10 +54,6 @@ STATUSES_WITHOUT_FILES = (RunStatus.OUTPUT_LIMIT, RunStatus.FILE_LIMIT)
 INPUTS = "input"
 STATE_WAIT_MS = HOUR_MS
 """How long the feeder tries to get the large files of a segment from its providers."""
-
-
-class _LostStateError(Exception):
-    """The node cannot get the large files that the providers of a segment have voted for."""
 
 
 def with_proof(draft: Draft, proof: Proof) -> Draft:
@@ -99,7 +92,7 @@ def require_same_terms(batch: Batch, draft: Draft, runs: Sequence[str], packages
     if any(chain.exists() for chain in chains):
         rules.require_same_skipping(Chain(batch, TERMS).read_draft(), draft)
     if all(chain.is_finished() for chain in chains) and any(chain.read_packages() != packages for chain in chains):
-        what = "chain" if batch.read_order().is_single_chain else "batch"
+        what = "chain" if batch.read_order().kind is BatchKind.CHAIN else "batch"
         message = f"{what} {batch.id} has finished with another runtime, other packages or other libraries"
         fix = f"quorate result {batch.id} gives that result; --force discards it, and runs and pays again"
         raise errors.ContradictoryOptions(message, field=rules.FIELD, fix=fix)
@@ -149,7 +142,7 @@ def _verify_large_files(element: Element) -> None:
 
 
 def _hold_state(compute: Quorate, view: JobView, name: str, element: Element) -> DataSet:
-    """Return the large files of a segment's result as the data set `name`. Raises _LostStateError."""
+    """Return the large files of a segment's result as the data set `name`. Raises UndeliveredResultError."""
     try:
         data = compute.add_result_data(view.job, name)
         if element.ok:  # no `next` tag covers the chunks of the last segment, so a minority could have spoiled them
@@ -160,7 +153,7 @@ def _hold_state(compute: Quorate, view: JobView, name: str, element: Element) ->
         if not isinstance(error, errors.ResultGone) and 1000 * (time.monotonic() - began_s) < STATE_WAIT_MS:
             fix = "wait; after an hour, the segment goes to other providers"
             raise errors.WorldError(error.message, field="result", fix=fix) from None
-        raise _LostStateError(error.message) from None
+        raise UndeliveredResultError(error.message) from None
     return data
 
 
@@ -174,7 +167,7 @@ class ChainDrafts:
         self.template = Chain(batch, TERMS).read_draft()
         self.identity = self.template.program.digest
         self.names = [run.digest for run in runs]
-        self.files: Sequence[EachFile] = describe_files([run.file for run in runs]) if order.pattern else []
+        self.files: Sequence[EachFile] = describe_files([run.file for run in runs]) if order.kind.saves_elements else []
         self.settings = order.settings
         self.packages: dict[int, str] = {}
         self.skips_missing = rules.skips_missing(self.template)
@@ -188,78 +181,76 @@ class ChainDrafts:
         return draft if self.files else dataclasses.replace(draft, name=self.template.name)
 
 
-class ChainRuns(BatchRuns):
-    """The unfinished chains of a batch."""
+class ChainWork(RunWork):
+    """The chains of a batch. A run needs one job after the other, until its program succeeds or fails."""
 
-    _drafts: ChainDrafts
+    drafts: ChainDrafts
 
     def __init__(self, drafts: ChainDrafts, results: RunResults, batch: Batch) -> None:
-        super().__init__(drafts, results, batch)
+        super().__init__(drafts, results)
+        self._batch = batch
+        self._order = batch.read_order()
         self._allows_arrays = False
-        if not drafts.files:  # `result` prints the notes of a single chain, and saves its files
-            self._noted.clear()
 
-    def _restore(self, compute: Quorate) -> None:
+    def select_waiting(self, parts: list[Part]) -> list[Part]:
         """Put the chains that have begun first, so that none waits behind a run whose file the user has changed."""
-        super()._restore(compute)
         begun = {chain.run for chain in list_chains(self._batch)}
-        finished = {part.places[0] for part in self._waiting if self._drafts.chains[part.places[0]].is_finished()}
-        waiting = (part for part in self._waiting if part.places[0] not in finished)
-        self._waiting = deque(sorted(waiting, key=lambda part: self._drafts.names[part.places[0]] not in begun))
+        finished = {part.places[0] for part in parts if self.drafts.chains[part.places[0]].is_finished()}
         self._end_finished_runs(finished)
+        waiting = (part for part in parts if part.places[0] not in finished)
+        return sorted(waiting, key=lambda part: self.drafts.names[part.places[0]] not in begun)
 
     def _end_finished_runs(self, places: Collection[int]) -> None:
         """End the runs whose chains have succeeded, but whose last jobs the node no longer knows."""
         message = "the saved files of its chain were changed or moved, and the node no longer has them"
         fix = "put them back, or pass --force to run and pay for all chains again"
-        error = errors.ResultGone(message, field="each", fix=fix) if self._drafts.files else None
+        error = errors.ResultGone(message, field="each", fix=fix) if self.drafts.files else None
         for place in places:
-            latest = self._drafts.chains[place].find_latest()
+            latest = self.drafts.chains[place].find_latest()
             assert latest is not None
             self._batch.record_states([(place, "failed" if error else "done", latest.job, error)])
 
-    def _start(self, compute: Quorate) -> StartedFiles | None:
-        (place,) = self._waiting[0].places
-        if error := _find_refutation(compute, self._drafts.chains[place]):
+    def may_start(self, compute: Quorate, place: int) -> bool:
+        if error := _find_refutation(compute, self.drafts.chains[place]):
             self._batch.record_states([(place, "failed", "", error)])
-            self._waiting.popleft()
-            return None
-        return super()._start(compute)
+        return error is None
 
-    def _fit(self, compute: Quorate, places: Sequence[int]) -> Fitted:
-        chain = self._drafts.chains[places[0]]
-        if self._drafts.files and not chain.exists():
-            drafts = self._drafts.redraft()
+    def draft(self, compute: Quorate, places: Sequence[int]) -> Draft:
+        chain = self.drafts.chains[places[0]]
+        if self.drafts.files and not chain.exists():
+            drafts = self.drafts.redraft()
             first = rules.start_chain(drafts.draft(places), self._order.checkpoint_exit_code)
             fitted = compute.fit(with_proof(first, self._order.proof))
             begin_chain(compute, chain, fitted.draft, drafts.packages[places[0]])
-        try:
-            return super()._fit(compute, places)
-        except errors.UnaffordableJob as error:
-            if error.field != "budget":
-                raise
-            spent = f"{in_credits(self._spent_micro)} of {in_credits(self._order.most_micro, rough=True)} are spent"
-            fix = "run the same command with a higher --budget, which includes what is spent; it continues from here"
-            message = f"the rest of the budget does not cover the next segment: {spent}"
-            raise errors.UnaffordableJob(message, field="budget", fix=fix) from None
+        return super().draft(compute, places)
 
-    def _read(self, compute: Quorate, started: StartedFiles, result: Result) -> OpenedRuns:
+    def explain_refusal(self, error: errors.UnaffordableJob) -> errors.UnaffordableJob:
+        if error.field != "budget":
+            return error
+        spent_micro = sum(self._batch.read_payments().values())
+        spent = f"{in_credits(spent_micro)} of {in_credits(self._order.most_micro, rough=True)} are spent"
+        fix = "run the same command with a higher --budget, which includes what is spent; it continues from here"
+        message = f"the rest of the budget does not cover the next segment: {spent}"
+        return errors.UnaffordableJob(message, field="budget", fix=fix)
+
+    def read(self, compute: Quorate, started: StartedRuns, result: Result) -> OpenedRuns:
         return OpenedRuns(result, result.elements(), compute.element_logs(started.job))
 
-    def _accept(self, compute: Quorate, started: StartedFiles, runs: OpenedRuns) -> list[Part]:
+    def accept(self, compute: Quorate, started: StartedRuns, runs: OpenedRuns, *, has_budget: bool) -> list[Part]:
         """Store a segment, and return its run if that needs another. A job that is collected twice is stored once."""
         place = started.part.places[0]
-        chain = self._drafts.chains[place]
+        chain = self.drafts.chains[place]
         latest = chain.find_latest()
         runs = runs._replace(elements=[rules.accept_removed_state(chain, runs.elements[0], runs.logs[0])])
         try:
             counts = (latest and latest.job == started.job) or self._add_segment(compute, chain, runs)
-        except _LostStateError as loss:
-            return self._replace_segment(compute, started, str(loss))
+        except UndeliveredResultError:
+            with contextlib.suppress(errors.UnknownJob, errors.ResultGone):
+                compute.remove_large_files(started.job)
+            raise
         except SEGMENT_ERRORS as error:
-            self._results.endings[place] = Ending(None, error, started.job)
-            self.ended_calls += 1
-            return self._stop_chain(compute, chain, self._results.endings[place])
+            self.results.endings[place] = Ending(None, error, started.job)
+            return self._stop_chain(compute, chain, self.results.endings[place])
         outputs = []
         if counts:
             self._remove_old_state(compute, chain)
@@ -270,24 +261,14 @@ class ChainRuns(BatchRuns):
                 rules.build_segment_output(runs.elements[0], runs.logs[0], decode(runs.result.canonical(), Output))
             )
         joined = rules.join_segments(runs.elements[0], [*chain.list_outputs(), *outputs])
-        self._drafts.packages[place] = chain.read_packages()
-        super()._accept(compute, started, runs._replace(elements=[joined.element]))
+        self.drafts.packages[place] = chain.read_packages()
+        super().accept(compute, started, runs._replace(elements=[joined.element]), has_budget=has_budget)
         for line in joined.list_notes():
-            self._results.add_note(place, line)
-        return [] if counts else self._stop_chain(compute, chain, self._results.endings[place])
+            self.results.add_note(place, line)
+        return [] if counts else self._stop_chain(compute, chain, self.results.endings[place])
 
     def _keep_remarks(self, place: int, remarks: list[Remark]) -> None:
         """Keep none, because the chain has stored those of each segment."""
-
-    def _replace_segment(self, compute: Quorate, started: StartedFiles, cause: str) -> list[Part]:
-        """Give a segment whose large files are lost to other providers, as often as the printed odds allow."""
-        with contextlib.suppress(errors.UnknownJob, errors.ResultGone):
-            compute.remove_large_files(started.job)
-        if started.part.retries < REDRAWS_MAX:
-            return self._redraw(started)
-        message = f"the providers did not deliver the state, even after {REDRAWS_MAX} further draws: {cause}"
-        fix = "run the same command again, which repeats the segment"
-        return self._failed(started, errors.JobFailed(message, field="result", fix=fix))
 
     def _add_segment(self, compute: Quorate, chain: Chain, runs: OpenedRuns) -> bool:
         """Store the segment with these results, and return False instead if its program has failed."""
@@ -323,7 +304,7 @@ class ChainRuns(BatchRuns):
             chain.add_notes(rules.list_date_notes(draft, following))
             draft = following
         row = SegmentRow(number, view.job, view.agreed, view.elapsed_ms, view.ended_ms, state, has_large, element.ok)
-        is_saved_now = element.ok and bool(self._drafts.files)
+        is_saved_now = element.ok and bool(self.drafts.files)
         printed = rules.build_segment_output(element, log, output)
         chain.add(row, printed, compute.receipt(result.job), draft, None if is_saved_now else output)
         return True
@@ -347,11 +328,10 @@ class ChainRuns(BatchRuns):
             remove_chain(compute, chain)
         return []
 
-    def _failed(self, started: StartedFiles, error: errors.QuorateError) -> list[Part]:
-        rules.name_segment(error, self._drafts.chains[started.part.places[0]].count_segments() + 1)
+    def explain_failure(self, started: StartedRuns, error: errors.QuorateError) -> None:
+        rules.name_segment(error, self.drafts.chains[started.part.places[0]].count_segments() + 1)
         # While draws are left, only a split vote keeps a rejected job from being drawn again.
         is_split = isinstance(error, errors.JobRejected) and started.part.retries < REDRAWS_MAX
         if self._order.proof.replicas > 1 and (is_split or isinstance(error, errors.RunTimeout)):
             error.extend_fix(rules.COUNT_STEPS)
         rules.advise_on_timeout(error, started.draft)
-        return super()._failed(started, error)

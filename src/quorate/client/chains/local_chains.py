@@ -21,7 +21,7 @@ from quorate.client.drafting.segment_drafts import draft_next_segment
 from quorate.client.drafting.unsent_files import RunAgain
 from quorate.client.each.file_drafts import FileDrafts
 from quorate.client.each.file_results import FileResults
-from quorate.client.each.file_runs import FileRuns, StartedFiles
+from quorate.client.each.run_work import RunWork, StartedRuns
 from quorate.client.functions.part_window import Part
 from quorate.client.local.local_run import RanHere, pack_for_this_machine, runnable_here
 from quorate.client.local.machine_limits import with_machine_limits
@@ -156,20 +156,15 @@ def _require_complete(record: RunRecord, parts: Sequence[Element]) -> None:
     record.require_complete(None)
 
 
-class LocalChainRuns(FileRuns):
-    """Runs the files of `--each` on this machine, each as a chain."""
+class LocalChainWork(RunWork):
+    """Runs that are each a chain on this machine."""
 
     def __init__(
-        self,
-        drafts: FileDrafts,
-        results: FileResults,
-        missing: Sequence[int],
-        show: Callable[[str], None],
-        *,
-        exit_code: int,
-        is_forced: bool,
+        self, drafts: FileDrafts, results: FileResults, show: Callable[[str], None], *, exit_code: int, is_forced: bool
     ) -> None:
-        super().__init__(drafts, results, missing, show, is_forced=is_forced)
+        super().__init__(drafts, results, show)
+        self._show_note = show
+        self._is_forced = is_forced
         self._exit_code = exit_code
         self._files = drafts.files
         self._packages = drafts.packages
@@ -184,11 +179,10 @@ class LocalChainRuns(FileRuns):
             if cause not in self._shown_causes:
                 line = describe_first_remark(self._files[place].name, note)
                 self._shown_causes.add(cause)
-                self._noted.add(line)
-                self._progress.clear()
-                self._show(line)
+                self.noted.add(line)
+                self._show_note(line)
 
-    def _run_part_here(self, started: StartedFiles, run: Callable[[Draft], RanHere]) -> list[Part]:
+    def run_here(self, started: StartedRuns, run: Callable[[Draft], RanHere]) -> list[Part]:
         (place,) = started.part.places
 
         def run_segment(draft: Draft) -> RanHere:
@@ -199,7 +193,7 @@ class LocalChainRuns(FileRuns):
             packages = self._packages[place]
             if chain.count_segments() and chain.read_packages() != packages:
                 self._packages[place] = chain.read_packages()
-                self._results.add_note(place, rules.KEPT_PACKAGES)
+                self.results.add_note(place, rules.KEPT_PACKAGES)
             try:
                 end = run_segments(chain, draft, packages, self._exit_code, run_segment, _require_complete)
             finally:
@@ -207,11 +201,11 @@ class LocalChainRuns(FileRuns):
             shown = chain.batch.read_segment_notes().values()
             for line in (*chain.batch.list_chain_notes(), *end.joined.list_notes()):
                 if line not in shown:
-                    self._results.add_note(place, line)
+                    self.results.add_note(place, line)
             return RanHere((end.joined.element,), (end.joined.log,), end.ran.fuel_used)
 
-        with open_local_chain(self._drafts.names[place], is_forced=self._is_forced) as chain:
-            again = super()._run_part_here(started, run_chain)
-            if self._results.endings[place].error is None:
+        with open_local_chain(self.drafts.names[place], is_forced=self._is_forced) as chain:
+            again = super().run_here(started, run_chain)
+            if self.results.endings[place].error is None:
                 chain.forget()
         return again

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -12,9 +12,7 @@ from quorate.client.batches.map_store import MapStore
 from quorate.client.batches.records import Batch
 from quorate.client.blocking import Quorate
 from quorate.client.draft import Draft
-from quorate.client.drafting.defaults import Fitted
-from quorate.client.each.batch_runs import BatchRuns
-from quorate.client.each.file_runs import OpenedRuns, RunEndings, StartedFiles
+from quorate.client.each.run_work import Explain, OpenedRuns, RunEndings, RunWork, StartedRuns
 from quorate.client.functions.call_drafts import add_calls
 from quorate.client.functions.map_parts import save_receipt
 from quorate.client.functions.part_window import Part
@@ -62,33 +60,33 @@ def _require_unchanged(file: LocalFile) -> None:
         raise errors.UnreadableFile(message, field="files", fix="call spawn_map again, which starts a new map")
 
 
-class CallRuns(BatchRuns):
-    """The unfinished calls of a detached map."""
+class CallWork(RunWork):
+    """The calls of a detached map."""
 
     def __init__(self, batch: Batch) -> None:
         self._store = MapStore(batch.folder)
         self._facts = self._store.read_facts()
-        super().__init__(StoredDrafts(self._store), RunEndings(), batch)
+        super().__init__(StoredDrafts(self._store), RunEndings())
 
-    def _fit(self, compute: Quorate, places: Sequence[int]) -> Fitted:
-        with errors.ReplaceFix(errors.UnaffordableJob, fix=RAISE_BUDGET):
-            return super()._fit(compute, places)
+    def explain_refusal(self, error: errors.UnaffordableJob) -> errors.UnaffordableJob:
+        error.fix = RAISE_BUDGET
+        return error
 
-    def _read(self, compute: Quorate, started: StartedFiles, result: Result) -> OpenedRuns:
+    def read(self, compute: Quorate, started: StartedRuns, result: Result) -> OpenedRuns:
         with errors.ReplaceFix(errors.UnsentFiles, fix=LIST_FILES):
-            return super()._read(compute, started, result)
+            return super().read(compute, started, result)
 
-    def _accept(self, compute: Quorate, started: StartedFiles, runs: OpenedRuns) -> list[Part]:
+    def accept(self, compute: Quorate, started: StartedRuns, runs: OpenedRuns, *, has_budget: bool) -> list[Part]:
         if self._facts.receipts:
             save_receipt(compute, started.job, Path(os.fsdecode(self._facts.receipts)))
-        return super()._accept(compute, started, runs)
+        return super().accept(compute, started, runs, has_budget=has_budget)
 
     def _keep(
         self,
-        started: StartedFiles,
+        started: StartedRuns,
         elements: Sequence[Element],
         logs: Sequence[bytes],
-        explain: Callable[[Element, bytes], errors.QuorateError | None],
+        explain: Explain,
         paid_micro: int,
     ) -> list[Part]:
         """Store the results. They are on disk before the batch records that their calls have ended."""

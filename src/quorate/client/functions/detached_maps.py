@@ -6,6 +6,7 @@ import os
 import sys
 import time
 from collections.abc import Collection, Sequence
+from dataclasses import dataclass
 from typing import NamedTuple
 
 import msgspec
@@ -15,8 +16,8 @@ from quorate.api.error_codes import error_named
 from quorate.client.batches import batch_process
 from quorate.client.batches.map_store import MapStore
 from quorate.client.batches.quoted_odds import describe_batch_odds
-from quorate.client.batches.records import ID_CHARACTERS, Batch, BatchOrder, BatchRun, open_batch
-from quorate.client.batches.starting import claim_batch, start_batch
+from quorate.client.batches.records import UNFINISHED, Batch, BatchOrder, BatchRun
+from quorate.client.batches.starting import BatchRequest, launch_batch
 from quorate.client.batches.terms import compute_most_micro, read_vote_terms
 from quorate.client.blocking import connect
 from quorate.client.client import COLLUDERS_PER_MILLE
@@ -28,6 +29,7 @@ from quorate.client.functions.map_parts import make_receipts_folder
 from quorate.client.functions.options import FunctionOptions
 from quorate.home.config import home_folder
 from quorate.market.amount_formatting import in_credits
+from quorate.model.responses.views import Risk
 from quorate.model.runs.trap import RunStatus
 
 CALLS_MAX = 100_000
@@ -66,27 +68,56 @@ def start_map(calls: PackedCalls, options: FunctionOptions, retry: Retry | None 
     if retry and name != retry.batch.read_order().digest:
         message = "the code, a file or the runtime has changed since the map began, so its calls cannot be retried"
         raise errors.UnreadableFile(message, field="retry", fix="call spawn_map again, which starts a new map")
-    batch = open_batch(name[:ID_CHARACTERS], home_folder(options.home or ""))
-    with claim_batch(batch, name) as lock:
-        if lock is None:
-            _require_same_budget(batch, options)
-            _say(calls, f"batch {batch.id} was started before, and is running; nothing was added")
-            return batch
-        runs = _plan_runs(batch, name, len(calls.inputs), set(retry.repeated if retry else ()), options)
-        if not (missing := sum(run.state in ("waiting", "running") for run in runs)) and _has_ended(batch):
-            _say(calls, f"batch {batch.id} was started before, and has ended; nothing was added")
-            return batch
-        order = _make_order(batch, calls.name, options, fitted, name)
-        _store(batch, sized, calls.inputs, options)
-        feeder = start_batch(batch, lock, order, runs)
-    if risk and (odds := describe_batch_odds(risk, len(runs))):
-        _say(calls, odds)
-    count = f"{missing:,} of {len(runs):,}" if missing < len(runs) else f"{missing:,}"
-    most = in_credits(batch.read_order().most_micro, rough=True)
-    _say(calls, f"batch {batch.id}: {count} call{'s' * (len(runs) > 1)}, at most {most}; this program may end")
-    batch_process.await_start(batch, feeder)
-    _await_first_job(batch)
+    repeated = set(retry.repeated if retry else ())
+    batch, outcome = launch_batch(_MapRequest(name, calls, options, fitted, sized, risk, repeated))
+    if outcome == "started":
+        _await_first_job(batch)
+    else:
+        state = "is running" if outcome == "running" else "has ended"
+        _say(calls, f"batch {batch.id} was started before, and {state}; nothing was added")
     return batch
+
+
+@dataclass
+class _MapRequest(BatchRequest):
+    """A map whose jobs have the `drafts`, one for each size. The calls in `repeated` run even if they have a result."""
+
+    digest: str
+    calls: PackedCalls
+    options: FunctionOptions
+    fitted: Fitted
+    drafts: Sequence[Draft]
+    risk: Risk | None
+    repeated: set[int]
+
+    def __post_init__(self) -> None:
+        self.home = home_folder(self.options.home or "")
+
+    def require_same(self, batch: Batch) -> None:
+        order = batch.read_order()
+        if self.options.budget != (order.most_micro if order.has_budget else None):
+            message = f"batch {batch.id} is already running this map, with another budget"
+            fix = f"wait until it ends, or run quorate cancel {batch.id}; then start it again"
+            raise errors.WorldError(message, field="budget", fix=fix)
+
+    def plan(self, batch: Batch) -> list[BatchRun] | None:
+        runs = _plan_runs(batch, self.digest, len(self.calls.inputs), self.repeated, self.options)
+        is_complete = not any(run.state in UNFINISHED for run in runs) and batch.read_activity().state == "ended"
+        return None if is_complete else runs
+
+    def store(self, batch: Batch, runs: Sequence[BatchRun]) -> BatchOrder:
+        order = _make_order(batch, self.calls.name, self.options, self.fitted, self.digest)
+        receipts = bytes(make_receipts_folder(self.options.receipts)) if self.options.receipts else None
+        MapStore(batch.folder).write_map(self.drafts, self.calls.inputs, receipts)
+        return order
+
+    def report_start(self, batch: Batch, runs: Sequence[BatchRun]) -> None:
+        if self.risk and (odds := describe_batch_odds(self.risk, len(runs))):
+            _say(self.calls, odds)
+        missing = sum(run.state in UNFINISHED for run in runs)
+        count = f"{missing:,} of {len(runs):,}" if missing < len(runs) else f"{missing:,}"
+        most = in_credits(batch.read_order().most_micro, rough=True)
+        _say(self.calls, f"batch {batch.id}: {count} call{'s' * (len(runs) > 1)}, at most {most}; this program may end")
 
 
 def _require_detachable(calls: PackedCalls, options: FunctionOptions) -> None:
@@ -102,19 +133,6 @@ def _require_detachable(calls: PackedCalls, options: FunctionOptions) -> None:
 
 def _say(calls: PackedCalls, line: str) -> None:
     print(f"quorate: {calls.name}: {line}", file=sys.stderr)
-
-
-def _has_ended(batch: Batch) -> bool:
-    return batch.read_activity().state == "ended"
-
-
-def _require_same_budget(batch: Batch, options: FunctionOptions) -> None:
-    """Raise WorldError unless the batch, whose lock another process holds, runs on the terms that were asked for."""
-    order = batch.read_order()
-    if options.budget != (order.most_micro if order.has_budget else None):
-        message = f"batch {batch.id} is already running this map, with another budget"
-        fix = f"wait until it ends, or run quorate cancel {batch.id}; then start it again"
-        raise errors.WorldError(message, field="budget", fix=fix)
 
 
 def _plan_runs(batch: Batch, name: str, count: int, repeated: set[int], options: FunctionOptions) -> list[BatchRun]:
@@ -162,11 +180,6 @@ def _make_order(batch: Batch, function: str, options: FunctionOptions, fitted: F
         digest=digest,
         **read_vote_terms(fitted),
     )
-
-
-def _store(batch: Batch, drafts: Sequence[Draft], calls: Sequence[bytes], options: FunctionOptions) -> None:
-    receipts = bytes(make_receipts_folder(options.receipts)) if options.receipts else None
-    MapStore(batch.folder).write_map(drafts, calls, receipts)
 
 
 def _await_first_job(batch: Batch) -> None:

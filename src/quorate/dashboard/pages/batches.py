@@ -13,6 +13,7 @@ from quorate.client.batches import batch_process
 from quorate.client.batches.records import (
     UNDER_WAY,
     Batch,
+    BatchKind,
     BatchOrder,
     BatchProgress,
     RunState,
@@ -97,7 +98,7 @@ def _link(batch: str, state: str = "", start: int = 0) -> str:
 
 
 def _format_command(order: BatchOrder) -> str:
-    if not (order.pattern or order.checkpoint_exit_code):
+    if order.kind is BatchKind.CALLS:
         return "detached map"
     separator = ["--"] if any(word.startswith("-") for word in order.words) else []
     each = ["--each", order.pattern] if order.pattern else []
