@@ -108,7 +108,7 @@ def store_batch(runs: int) -> Batch:
         most_micro=runs * PRICE_MICRO,
     )
     batch = open_batch("0" * 8, Path("home"))
-    batch.begin(order, [BatchRun(place, file.name, drafts.names[place]) for place, file in enumerate(drafts.files)])
+    batch.begin(order, [BatchRun(place, file.name, drafts.names[place]) for place, file in enumerate(drafts.runs)])
     return batch
 
 

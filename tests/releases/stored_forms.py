@@ -79,6 +79,7 @@ OTHERS = {
     "client/batches run": "client.batches.records:BatchRun",
     "client/batches segment": "client.chains.store:SegmentRow",
     "client/batches segment output": "client.chains.store:SegmentOutput",
+    "client/batches sweep": "client.batches.sweeps:Sweep",
     "client/data": "client.keys.keyring:DataKeys",
     "client/maps": "client.functions.map_journal:JournalEntry",
     "client/models": "client.keys.keyring:KeptModel",

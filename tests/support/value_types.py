@@ -38,7 +38,7 @@ from quorate.model.program import Program
 from quorate.model.runs.large_files import LargeFiles
 from quorate.model.runs.run_settings import RunSettings
 from quorate.model.runs.tensors import Tensor
-from quorate.model.runs.workspace import RunFile, Workspace
+from quorate.model.runs.workspace import RunFile, Segment, Symlink, Workspace
 from quorate.model.serialization.cbor_layout import described
 from quorate.model.serialization.codec import VERSION, Value, type_tag
 from quorate.model.services.service_release import Release
@@ -339,6 +339,10 @@ def _of_workspace(made: dict[str, Any], place: str, full: bool) -> dict[str, Any
     return {"environment": ("LANG=C", "WORD=é") if full else (), "files": files, "vote_on": patterns}
 
 
+def _of_segment(made: dict[str, Any], place: str, full: bool) -> dict[str, Any]:
+    return {"symlinks": (Symlink("last é", "notes/0 é.txt"),), "kept_folders": ("resume", "tmp")} if full else {}
+
+
 def _of_tensor(made: dict[str, Any], place: str, full: bool) -> dict[str, Any]:
     shape = (2, 3) if full else (0,)
     return {"name": place, "dtype": "int16", "shape": shape, "data": bytes(range(12)) if full else b""}
@@ -386,6 +390,7 @@ BOUND: dict[type, Any] = {
     Tensor: _of_tensor,
     Wheel: lambda made, place, full: {"file_name": f"p{place.count('1')}-1.0-py3-none-any.whl", "size_bytes": 1000},
     Workspace: _of_workspace,
+    Segment: _of_segment,
     CondaPackage: lambda made, place, full: {"file_name": f"p{place.count('1')}-1.0-0.conda", "size_bytes": 1000},
     SourceArchive: _of_source,
     PackageBuild: lambda made, place, full: {"needs": ("p0", "p1") if full else (), "size_bytes": 1000},

@@ -3005,7 +3005,8 @@ func (OutlookShown) ValueNoun() string { return "outlook_shown" }
 // changed files in its working directory, sorted by path. If the job has patterns, `vote_on` repeats them, `files` has
 // only their matches, and `stdout` is empty. The status is `no_match` if the guest has succeeded, but has left no file
 // for the patterns in `unmatched`. For a segment of a chain, `files` also has the unchanged files of earlier segments,
-// and `removed` has the sorted paths of the other inputs that the run has deleted.
+// and `removed` has the sorted paths of the other inputs that the run has deleted. `symlinks` are the links that pass
+// to the next segment.
 type Output struct {
 	Status    string    `json:"status"`
 	ExitCode  int64     `json:"exit_code"`
@@ -3014,6 +3015,7 @@ type Output struct {
 	VoteOn    []string  `json:"vote_on"`
 	Unmatched []string  `json:"unmatched"`
 	Removed   []string  `json:"removed"`
+	Symlinks  []Symlink `json:"symlinks"`
 }
 
 func (Output) ValueNoun() string { return "output" }
@@ -3951,13 +3953,18 @@ type SeatSignature struct {
 
 // A job's place in a chain, counted from 1. A run that ends with `exit_code` asks for another segment. `key` is the
 // key of the chain's tags. `carried` has the paths of the inputs that earlier segments have written, in the order of
-// their last change. `digests` has the SHA-256 of each, by which the next change is recognized.
+// their last change. `digests` has the SHA-256 of each, by which the next change is recognized. With `keeps_symlinks`,
+// the result has the symbolic links that point within the state, and `symlinks` are those of the segment before. A
+// container also passes on its `kept_folders`, whose names are reserved.
 type Segment struct {
-	Number   int64    `json:"number"`
-	ExitCode int64    `json:"exit_code"`
-	Key      Digest   `json:"key"`
-	Carried  []string `json:"carried"`
-	Digests  []Digest `json:"digests"`
+	Number        int64     `json:"number"`
+	ExitCode      int64     `json:"exit_code"`
+	Key           Digest    `json:"key"`
+	Carried       []string  `json:"carried"`
+	Digests       []Digest  `json:"digests"`
+	KeepsSymlinks bool      `json:"keeps_symlinks"`
+	Symlinks      []Symlink `json:"symlinks"`
+	KeptFolders   []string  `json:"kept_folders"`
 }
 
 // What links a segment to its neighbours in a chain. `start` is the tag of its input, and `next` the tag of the input
@@ -4591,6 +4598,12 @@ type Submitted struct {
 }
 
 func (Submitted) ValueNoun() string { return "submitted" }
+
+// A symbolic link at `path` in the working directory of a program. `target` is its unchanged text.
+type Symlink struct {
+	Path   string `json:"path"`
+	Target string `json:"target"`
+}
 
 // A provider's notice to a node that it is a friend, with its debt. The node responds with `Vouched`.
 type Tab struct {
@@ -5947,18 +5960,20 @@ type OpenAuction struct {
 
 // The jobs that were settled in one period, by final state. `voted` of them came to a vote, and `unanimous` of those
 // had no differing votes. `median_ms` is the completed jobs' time to a result, to two significant digits.
+// `checkpoints` of the `failed` jobs are segments of chains that have asked for another.
 type PeriodCount struct {
-	StartMs   int64 `json:"start_ms"`
-	Jobs      int64 `json:"jobs"`
-	Completed int64 `json:"completed"`
-	Failed    int64 `json:"failed"`
-	TimedOut  int64 `json:"timed_out"`
-	Cancelled int64 `json:"cancelled"`
-	Rejected  int64 `json:"rejected"`
-	Voted     int64 `json:"voted"`
-	Unanimous int64 `json:"unanimous"`
-	MedianMs  int64 `json:"median_ms"`
-	PaidMicro int64 `json:"paid_micro"`
+	StartMs     int64 `json:"start_ms"`
+	Jobs        int64 `json:"jobs"`
+	Completed   int64 `json:"completed"`
+	Failed      int64 `json:"failed"`
+	TimedOut    int64 `json:"timed_out"`
+	Cancelled   int64 `json:"cancelled"`
+	Rejected    int64 `json:"rejected"`
+	Voted       int64 `json:"voted"`
+	Unanimous   int64 `json:"unanimous"`
+	MedianMs    int64 `json:"median_ms"`
+	PaidMicro   int64 `json:"paid_micro"`
+	Checkpoints int64 `json:"checkpoints"`
 }
 
 // A user's account and role. The node stores nothing else about a person.

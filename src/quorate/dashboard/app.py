@@ -45,6 +45,7 @@ BUTTONS: dict[str, PageMaker] = {
     "/jobs/{job}/comment": team.comment,
     "/jobs/{job}/copy/quote": team.quote_copy,
     "/jobs/{job}/copy/send": team.send_copy,
+    "/batches/{batch}/cancel": batches.cancel,
     "/submit/quote": submit.quote,
     "/submit": submit.send,
     "/verify": verify.check_file,

@@ -18,7 +18,7 @@ from quorate.model.program import FIRST_ENGINE, TIER_LIMITS
 from quorate.model.runs.large_files import LocalFile
 from quorate.model.runs.output import UncheckedOutput
 from quorate.model.runs.trap import RunStatus
-from quorate.model.runs.workspace import NO_WORKSPACE, RunFiles, Workspace
+from quorate.model.runs.workspace import NO_WORKSPACE, RunFiles, Symlinks, Workspace
 from quorate.model.units import LARGE_MEMORY_BYTES_MAX, LOG_BYTES_MAX, MIB, Digest
 
 WASM_PAGE_BYTES = 65_536
@@ -212,6 +212,7 @@ class RunEnd(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields
     guest_memory_bytes: int = 0
     files: RunFiles = ()
     removed: tuple[str, ...] = ()
+    symlinks: Symlinks = ()
 
 
 class FailedCommand(NamedTuple):
@@ -281,6 +282,8 @@ class Execution(msgspec.Struct, frozen=True, kw_only=True):
     """The patterns of the job's `vote_on` that name something which a result cannot contain, such as a link."""
     removed: tuple[str, ...] = ()
     """For a segment of a chain: the paths of the inputs that are missing at the end."""
+    symlinks: Symlinks = ()
+    """For a segment of a chain: the symbolic links that pass to the next one."""
 
 
 class DividedExecution(Execution, frozen=True, kw_only=True):

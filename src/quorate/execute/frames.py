@@ -15,7 +15,7 @@ from quorate.errors import MalformedBytes, QuorateError
 from quorate.execute.engine import Limits, RunEnd
 from quorate.model.runs.output import RemovedPaths
 from quorate.model.runs.trap import RunStatus
-from quorate.model.runs.workspace import RunFiles, Workspace
+from quorate.model.runs.workspace import RunFiles, Symlinks, Workspace
 from quorate.model.units import KIB, MIB
 
 FRAME_BYTES_MAX = 128 * MIB
@@ -183,6 +183,7 @@ class DoneTask(Frame, frozen=True):
     wall_us: int
     files: RunFiles = ()
     removed: RemovedPaths = ()
+    symlinks: Symlinks = ()
 
 
 class DoneBatch(Frame, frozen=True):

@@ -45,9 +45,11 @@ def complete_segment(execution: Execution, given: RunInput, folder: str, *, is_p
     workspace = given.workspace
     assert workspace.segment is not None
     removed = _select_removed(execution.removed, workspace)
-    removed_bytes = sum(len(path.encode()) for path in removed)
-    if len(execution.output) + files_bytes(execution.files) + removed_bytes > INLINE_TOTAL_BYTES_MAX:
-        return replace(execution, status=RunStatus.OUTPUT_LIMIT, exit_code=0, output=b"", files=(), removed=())
+    listed = (*removed, *(link.path + link.target for link in execution.symlinks))
+    listed_bytes = sum(len(text.encode()) for text in listed)
+    if len(execution.output) + files_bytes(execution.files) + listed_bytes > INLINE_TOTAL_BYTES_MAX:
+        emptied = replace(execution, output=b"", files=(), removed=(), symlinks=())
+        return replace(emptied, status=RunStatus.OUTPUT_LIMIT, exit_code=0)
     execution = replace(execution, removed=removed)
     if not asks_for_next(workspace.segment, execution.status, execution.exit_code):
         return execution

@@ -348,7 +348,7 @@ class Worker:
         signal.setitimer(signal.ITIMER_REAL, 0)
         return frames.DoneTask(
             number, ended.status, ended.exit_code, ended.output, ended.log, ended.fuel_used, ended.guest_memory_bytes,
-            self._meter.peak_bytes(), cpu // 1000, wall // 1000, ended.files, ended.removed,
+            self._meter.peak_bytes(), cpu // 1000, wall // 1000, ended.files, ended.removed, ended.symlinks,
         )  # fmt: skip
 
     def _run_batch(self, order: frames.RunBatch, linked: Linked, task: Task) -> frames.DoneBatch:

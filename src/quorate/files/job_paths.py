@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import posixpath
 import re
+from collections.abc import Collection
 from typing import NamedTuple
 
 from quorate.model.runs.workspace import PATH_BYTES_MAX, RESERVED_NAMES
@@ -56,3 +57,14 @@ def name_of(path: str) -> str:
     """Convert a path in the job back to a path relative to the working directory."""
     found = _OUTSIDE_PATH.fullmatch(path)
     return posixpath.normpath("../" * int(found[1]) + (found[2] or "")) if found else path
+
+
+def locate_kept(path: str, kept: Collection[str]) -> str:
+    """Return where a container has a job's file. That differs from its `path` in the `kept` reserved directories."""
+    name = path.removeprefix(f"{OUTSIDE}0/")
+    return name if name.partition("/")[0] in kept else path
+
+
+def name_kept(name: str, kept: Collection[str]) -> str:
+    """Return the path in a job of a container's file. This is the inverse of `locate_kept`."""
+    return f"{OUTSIDE}0/{name}" if name.partition("/")[0] in kept else name

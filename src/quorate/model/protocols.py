@@ -13,7 +13,7 @@ from typing import NamedTuple
 from quorate.errors import OtherVersion
 
 OLDEST = 9
-NEWEST = 14
+NEWEST = 15
 """New networks start with this protocol. Once it is released, any new field, transaction or rule needs a new number."""
 
 
@@ -101,10 +101,11 @@ RULES: Mapping[int, Rules] = {
     12: _TWELFTH,
     13: _THIRTEENTH,
     14: _THIRTEENTH,
+    15: _THIRTEENTH,
 }
 """Protocol 11 changes no rule of a transaction that existed before. It adds the handover of a sequencer, and native
-services. Protocol 14 adds the fields that are marked with it, and `UncheckedOutput`. The rules of a released protocol
-never change."""
+services. Protocols 14 and 15 add the fields that are marked with them, and 14 adds `UncheckedOutput`. The rules of a
+released protocol never change."""
 
 
 def rules_among(protocols: Iterable[int]) -> Rules:

@@ -57,6 +57,7 @@ def build_output(execution: Execution) -> Output:
         stdout=execution.output,
         files=execution.files,
         removed=execution.removed,
+        symlinks=execution.symlinks,
     )
     if isinstance(execution, DividedExecution):
         status = NO_MATCH if execution.unmatched else output.status

@@ -45,7 +45,7 @@ HOURS_MAX = 24
 OWN_HOURS_MAX = 24 * 365
 _DECISIONS = ("withhold", "private_outputs", "public_outputs")
 _OF_PROJECT = ("seed", "clock")
-_OF_SAVED_STEPS = ("arguments", "then", "input", "input_type", "output_type", "seeds", "each")
+_OF_SAVED_STEPS = ("arguments", "then", "input", "input_type", "output_type", "seeds", "each", "each_row")
 _OF_DELIVERY = ("out", "exit_code", "disclose", *_DECISIONS)
 _RIVALS = {
     "hours": ("run_seconds",),

@@ -72,6 +72,7 @@ class SavedCommand(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     """None until the author has answered whether outputs derived from withheld data may be public."""
     seeds: str = ""
     each: str = ""
+    each_row: str = ""
     seed: int | None = None
     clock: Annotated[datetime, msgspec.Meta(tz=True)] | None = None
 

@@ -63,6 +63,7 @@ def list_permissions(command: SavedCommand) -> Iterator[Permission]:
         *(("--dir", name, placed(name)[1]) for name in command.dir),
         *(("--withhold", name, placed(name)[1]) for name in command.withhold if _is_outside(placed(name)[1])),
         *(("--each", command.each, name) for name in glob.glob(command.each, recursive=True)),
+        *(("--each-row", name, name) for name in [command.each_row] if name),
         *(("--input", name, name) for name in [command.input] if name is not None),
         *(("--packages-from", name, name) for name in [command.packages_from] if name is not None),
     ]

@@ -19,6 +19,8 @@ RESULTS_FOLDER = ".quorate-results"
 UNCHECKED_FOLDERS = re.compile(r"unchecked-(elements|here-\d+|job-[0-9a-f]{8})|unfinished-[0-9a-f]{8}")
 """The directories of what `--vote-on` has left unchecked, and of the states of unfinished chains. Their files are no
 final results, so they become the input of a later job only if the user names them."""
+INDEX_COLUMNS = ("run", "state", "directory", "credits")
+"""The first columns of `elements.csv`, the index of a batch's results."""
 NEVER_MISSED = frozenset({".git", ".hg", ".svn", "__pycache__", RESULTS_FOLDER})  # left out without a warning
 CACHES = frozenset(
     {".ipynb_checkpoints", ".mypy_cache", ".pytest_cache", ".ruff_cache", ".hypothesis", ".terraform", ".direnv"}
@@ -88,11 +90,21 @@ _SECRET = (
 
 
 def match_files(pattern: str) -> Iterator[str]:
-    """Yield the files that match a pattern of `--each`, but none in an unchecked directory that it does not name."""
+    """Yield the files that match a pattern of `--each`, but no index or unchecked directory that it does not name."""
     named = Path(pattern).parts
     for path in filter(os.path.isfile, glob.iglob(pattern, recursive=True)):
-        if not any(UNCHECKED_FOLDERS.fullmatch(name) and name not in named for name in Path(path).parts[:-1]):
+        *folders, name = Path(path).parts
+        is_unchecked = any(UNCHECKED_FOLDERS.fullmatch(folder) and folder not in named for folder in folders)
+        if not is_unchecked and (name in named or not _is_index(Path(path))):
             yield path
+
+
+def _is_index(file: Path) -> bool:
+    """Return whether the file is the index of a batch, which `--each '*.csv'` would otherwise take for an input."""
+    if not re.fullmatch(r"elements(\.[0-9]+)?\.csv", file.name) or not os.access(file, os.R_OK):
+        return False
+    with file.open(encoding="utf-8-sig", errors="replace") as text:
+        return text.read(100).startswith(",".join(INDEX_COLUMNS))
 
 
 def is_left_out(path: Path, within: Path) -> bool:

@@ -51,6 +51,8 @@ class RunRequest:
     vote_on: Sequence[str] = ()
     """For a container or a native script: patterns of the files that providers vote on, with the exit code. All other
     output then comes from one provider, and is unchecked. For a container, this implies `repeatable`."""
+    kept_folders: Sequence[str] = ()
+    """For a container that runs in segments: the reserved directories that pass to the next segment."""
     one_in: int | None = None
     """For a model: the client reruns one in this many jobs as a spot check."""
     public: bool = False

@@ -68,6 +68,12 @@ class CsvSource(Source):
             f"{what} in {rows_in_words(rows + 1)}" for what, rows in self._body.skipped.items() if len(rows)
         ]
         top = [at + 1 for at in self._header.rows]
+        self.header_rows = top
+        self.note_rows = sorted(int(at) + 1 for rows in self._body.skipped.values() for at in rows)
+        """The rows below the header that were taken for notes, another table or a repeated header."""
+        names = [column[self._header.rows[0]] for column in self._grid.columns[1:]] if top else []
+        self.is_padded = any(name != name.strip() for name in names)
+        """Whether spaces align the cells or follow the separators, as the header shows."""
         self._header_words = f"header in {rows_in_words(top)}" if top else "no header"
         separated = SEPARATED.get(self._separator, f"separator {self._separator!r}")
         self.form = ", ".join(filter(None, (self._encoding, separated, self._header_words)))

@@ -58,10 +58,11 @@ def network() -> Iterator[Network]:
         yield started
 
 
-def feed(batch: Batch, lock: object) -> None:
+def feed(batch: Batch, lock: object) -> SimpleNamespace:
     batch_feeder._work(batch)
     if not batch_process.is_wanted(batch):
         batch.update_activity(state="cancelled")
+    return SimpleNamespace(poll=lambda: 0)
 
 
 @pytest.fixture

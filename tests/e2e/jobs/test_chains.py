@@ -20,6 +20,7 @@ from quorate.api.error_codes import exit_code
 from quorate.client.batches.records import find_batch, list_batches
 from quorate.client.chains import local_chains
 from quorate.client.chains.rules import LOST_STATE
+from quorate.dashboard import job_labels
 from quorate.node.deployment.configs import Switches
 from quorate.receipt.chain import verify_chain
 
@@ -149,7 +150,7 @@ def test_the_errors_of_a_voted_chain_name_the_likely_cause(typed):
 
 
 @pytest.mark.parametrize(
-    ("place", "save", "name"), [("--proof trust", "ln -sf steps newest", "newest"), ("--here", "mkdir tmp", "tmp")]
+    ("place", "save", "name"), [("--proof trust", "ln -sf /tmp newest", "newest"), ("--here", "mkdir tmp", "tmp")]
 )
 def test_a_chain_that_loses_its_state_warns_once_before_it_ends(typed, place, save, name):
     require_containers()
@@ -168,7 +169,7 @@ def test_a_chain_that_loses_its_state_warns_once_before_it_ends(typed, place, sa
 def test_among_several_chains_the_one_that_loses_its_state_is_named(typed, place):
     require_containers()
     Path("tool.tar").write_bytes(busybox_image())
-    write({"in/a.txt": "true", "in/b.txt": "ln -sf steps newest"})
+    write({"in/a.txt": "true", "in/b.txt": "ln -sf /tmp/steps newest"})
     script = "echo . >> steps; sh $1; [ $(busybox wc -l < steps) = 2 ] || exit 85"
     line = f"run {place} --checkpoint-exit-code 85 --each 'in/*.txt' --container tool.tar -- sh -c '{script}' sh {{}}"
     assert typed(line).err.count(f"first for in/b.txt: {LOST_STATE}") == 1
@@ -261,3 +262,78 @@ def test_the_quote_of_a_chain_offers_no_preemption(typed) -> None:
     for options, is_offered in (("--runtime python-small", True), (CHAIN, False)):
         ways = json.loads(typed(f"quote --json {options} --file last.txt count.py last.txt").out)["ways"]
         assert ("stoppable" in {line["way"] for line in ways}) == is_offered
+
+
+TRAIN = """import os, sys
+epoch = int(open("last.ckpt").read()) + 1 if os.path.exists("last.ckpt") else 1
+os.makedirs("tmp", exist_ok=True)
+open(f"tmp/{epoch}.ckpt", "w").write(str(epoch))
+for link, target in (("tmp/newest", f"{epoch}.ckpt"), ("last.ckpt", TARGET)):
+    if os.path.lexists(link):
+        os.remove(link)
+    os.symlink(target, link)
+open("history.txt", "a").write(f"{epoch}\\n")
+print("epoch", epoch)
+sys.exit(0 if os.path.getsize("history.txt") == 6 else 85)
+"""
+TRAIN_IN_SHELL = """epoch=$(($(cat last.ckpt 2> /dev/null || echo 0) + 1))
+mkdir -p tmp resume; echo $epoch > tmp/$epoch.ckpt; ln -sfn $PWD/tmp/$epoch.ckpt last.ckpt
+[ -e resume/big ] || head -c 5000000 /dev/zero > resume/big
+[ $epoch != 2 ] || busybox rm tmp/1.ckpt
+echo $epoch >> history.txt; echo epoch $epoch tmp/* $(busybox wc -c < resume/big)
+[ $(busybox wc -l < history.txt) = 3 ] || exit 85
+"""
+
+
+@pytest.mark.parametrize(
+    ("options", "target"),
+    [
+        ("--runtime python-small", "'tmp/newest'"),
+        ("--runtime native", "os.path.abspath('tmp/newest')"),
+        ("--runtime native --here --vote-on 'tmp/*' --vote-on last.ckpt --vote-on history.txt", "'tmp/newest'"),
+    ],
+)
+def test_a_training_that_resumes_from_a_link_equals_its_plain_run(typed, options, target):
+    write({"train.py": TRAIN.replace("TARGET", target)})
+    done = typed(f"run {options} --checkpoint-exit-code 85 --out out train.py")
+    assert (Path("out/history.txt").read_text(), Path("out/tmp/3.ckpt").read_text()) == ("1\n2\n3\n", "3")
+    assert LOST_STATE not in done.err
+    assert "last.ckpt -> " in done.err
+
+
+@pytest.mark.parametrize("place", ["--repeatable", "--here"])
+def test_a_container_keeps_the_reserved_directories_that_it_names_and_links_into_them(typed, place):
+    require_containers()
+    Path("tool.tar").write_bytes(busybox_image())
+    write({"train.sh": TRAIN_IN_SHELL})
+    line = f"run {place} --checkpoint-exit-code 85 --keep-dir tmp/ --keep-dir resume --out out --container tool.tar"
+    done = typed(f"{line} -- sh train.sh")
+    files = ("tmp/1.ckpt", "tmp/2.ckpt", "tmp/2.ckpt tmp/3.ckpt")
+    assert done.out.splitlines() == [f"epoch {number} {names} 5000000" for number, names in enumerate(files, 1)]
+    assert (list_files("out/tmp"), Path("out/resume/big").stat().st_size) == (
+        {"2.ckpt": "2\n", "3.ckpt": "3\n"},
+        5_000_000,
+    )
+    assert LOST_STATE not in done.err
+    assert "limit: resume or tmp" in typed(f"{line.replace('tmp/', 'usr')} -- sh train.sh", errors.InvalidField).err
+
+
+def test_a_running_chain_shows_its_segments_and_output_and_gives_its_state(typed, client):
+    write({"last.txt": "1000"})
+    checkpoints = client.counts(per="minute", last=60).total.checkpoints
+    name = typed(f"submit {CHAIN} --file last.txt count.py last.txt").out.strip()
+    until(lambda: find_batch(name).read_progress().chain.done >= 2, 120)
+    assert typed(f"logs {name}").out.startswith("segment 1:\nstep 1\nsegment 2:\nstep 2\n")
+    first, second, *_, last = json.loads(typed(f"list {name} --json").out)["segments"]
+    assert (first["state"], second["number"], first["paid_micro"] > 0) == ("agreed", 2, True)
+    assert last["state"] in ("waiting", "running")
+    assert first["job"][:8] in typed(f"list {name}").out
+    assert "--partial" in typed(f"result {name}", errors.NotFinished).err
+    assert "not the final result" in typed(f"result {name} --partial").err
+    (folder,) = Path(f"unfinished-{name}").iterdir()
+    assert folder.name == f"segment-{(folder / 'step.txt').read_text()}"
+    assert not find_batch(name).read_progress().is_over
+    assert client.counts(per="minute", last=60).total.checkpoints > checkpoints
+    assert job_labels.is_checkpoint(client.status(first["job"]))
+    typed(f"cancel {name}")
+    assert "step 2\n" in typed(f"logs -f {name}", errors.JobCancelled).out

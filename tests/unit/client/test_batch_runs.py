@@ -118,7 +118,7 @@ def feed(batch: Batch, client: FakeClient, runs: int, jobs_max: int = 100) -> Ba
     drafts = draft_each(find_files("*.txt", Path("elements")), ["idle.wat"], JobOptions(), Path("elements"), here=False)
     terms = read_vote_terms(FakeClient().fit(SimpleNamespace(proof=QUORUM)))
     order = msgspec.structs.replace(ORDER, most_micro=jobs_max * PRICE_MICRO, **terms)
-    fresh = [BatchRun(place, file.name, drafts.names[place]) for place, file in enumerate(drafts.files)]
+    fresh = [BatchRun(place, file.name, drafts.names[place]) for place, file in enumerate(drafts.runs)]
     batch.begin(order, batch.list_runs() if batch.exists() else fresh)
     steps = itertools.count()
     with open_results(drafts, None) as results:

@@ -10,10 +10,12 @@ import msgspec
 import pytest
 from starlette.datastructures import ImmutableMultiDict
 from tests.support.networks.dashboards import words
+from tests.unit.model.test_segments import draft_of
 
 from quorate import errors
 from quorate.client.batches import batch_process
 from quorate.client.batches.records import DATABASE, Batch, BatchOrder, BatchRun, open_batch
+from quorate.client.chains.store import Chain, SegmentOutput, SegmentRow, create_tables
 from quorate.client.drafting.defaults import QUORUM
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.dashboard import job_labels
@@ -155,10 +157,39 @@ async def test_a_detached_map_has_a_page(batch: Batch) -> None:
 
 
 async def test_the_headline_names_a_batch_that_is_between_two_jobs(batch: Batch) -> None:
-    total = SimpleNamespace(completed=0, failed=0, timed_out=0, rejected=0, cancelled=0)
+    total = SimpleNamespace(completed=0, failed=0, timed_out=0, rejected=0, cancelled=0, checkpoints=0)
     counts = AsyncMock(return_value=SimpleNamespace(open=0, need_wraps=0, total=total))
     client = SimpleNamespace(counts=counts, page=AsyncMock(return_value=SimpleNamespace(jobs=[], next="")))
     request = PageRequest(client, ImmutableMultiDict(), {})
     assert (await jobs.show(request)).headline.sentence == "A batch is under way"
     batch.update_activity(state="ended")
     assert (await jobs.show(request)).headline.sentence == "No job is running"
+
+
+async def test_the_page_of_a_batch_can_cancel_it(batch: Batch, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(batch_process, "cancel_jobs", lambda batch, runs: None)
+    assert f'action="/batches/{ID}/cancel"' in await render()
+    assert (await batches.cancel(request_for(batch=ID))).headline.sentence == "The batch is cancelled"
+    assert (batch.read_activity().state, batch_process.is_wanted(batch)) == ("cancelled", False)
+    assert "/cancel" not in await render()
+
+
+async def test_the_page_of_a_chain_has_its_segments_and_its_output_as_text(batch: Batch) -> None:
+    order = msgspec.structs.replace(batch.read_order(), pattern="", checkpoint_exit_code=85)
+    batch.begin(order, [BatchRun(0, "fit.py", "run", "running", job=name_job(3))])
+    create_tables(batch)
+    for number in (1, 2):
+        printed = SegmentOutput(f"epoch {number} {MARKUP}\n".encode(), b"", b"", ())
+        row = SegmentRow(number, name_job(number), 3, 90_000, 1, b"", has_large_files=False, is_last=False)
+        Chain(batch, "run").add(row, printed, None, draft_of(), None)
+    page = await render()
+    assert [f'href="/jobs/{name_job(number)}"' in page for number in (1, 2, 3)] == [True] * 3
+    assert ("epoch 2 &lt;script" in page, MARKUP in page, "1 run" in page) == (True, False, False)
+    without_key = PageRequest(None, ImmutableMultiDict({"batch": ID}), {}, has_form_key=False)
+    assert b"epoch 2" not in html_of(await batches.show(without_key))
+
+
+def test_a_checkpoint_is_not_counted_as_an_unsuccessful_job() -> None:
+    total = SimpleNamespace(completed=2, failed=61, timed_out=0, rejected=0, cancelled=0, checkpoints=45)
+    headline = jobs._headline(SimpleNamespace(open=0, total=total), jobs.JobNeeds([], 0, 0, 0), has_batch=False)
+    assert "16 unsuccessful" in headline.more

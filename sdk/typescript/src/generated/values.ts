@@ -3342,7 +3342,8 @@ export interface OutlookShown {
  * changed files in its working directory, sorted by path. If the job has patterns, `vote_on` repeats them, `files` has
  * only their matches, and `stdout` is empty. The status is `no_match` if the guest has succeeded, but has left no file
  * for the patterns in `unmatched`. For a segment of a chain, `files` also has the unchanged files of earlier segments,
- * and `removed` has the sorted paths of the other inputs that the run has deleted.
+ * and `removed` has the sorted paths of the other inputs that the run has deleted. `symlinks` are the links that pass
+ * to the next segment.
  */
 export interface Output {
   readonly type: "output";
@@ -3353,6 +3354,7 @@ export interface Output {
   readonly vote_on?: ReadonlyArray<string>;
   readonly unmatched?: ReadonlyArray<string>;
   readonly removed?: ReadonlyArray<string>;
+  readonly symlinks?: ReadonlyArray<Symlink>;
 }
 
 /**
@@ -4400,7 +4402,9 @@ export interface SeatSignature {
 /**
  * A job's place in a chain, counted from 1. A run that ends with `exit_code` asks for another segment. `key` is the
  * key of the chain's tags. `carried` has the paths of the inputs that earlier segments have written, in the order of
- * their last change. `digests` has the SHA-256 of each, by which the next change is recognized.
+ * their last change. `digests` has the SHA-256 of each, by which the next change is recognized. With `keeps_symlinks`,
+ * the result has the symbolic links that point within the state, and `symlinks` are those of the segment before. A
+ * container also passes on its `kept_folders`, whose names are reserved.
  */
 export interface Segment {
   readonly number: number;
@@ -4408,6 +4412,9 @@ export interface Segment {
   readonly key: Uint8Array;
   readonly carried: ReadonlyArray<string>;
   readonly digests: ReadonlyArray<Uint8Array>;
+  readonly keeps_symlinks?: boolean;
+  readonly symlinks?: ReadonlyArray<Symlink>;
+  readonly kept_folders?: ReadonlyArray<string>;
 }
 
 /**
@@ -5109,6 +5116,14 @@ export interface Submitted {
   readonly type: "submitted";
   readonly job: Uint8Array;
   readonly fingerprint: Uint8Array;
+}
+
+/**
+ * A symbolic link at `path` in the working directory of a program. `target` is its unchanged text.
+ */
+export interface Symlink {
+  readonly path: string;
+  readonly target: string;
 }
 
 /**
@@ -6677,6 +6692,7 @@ export interface OpenAuction {
 /**
  * The jobs that were settled in one period, by final state. `voted` of them came to a vote, and `unanimous` of those
  * had no differing votes. `median_ms` is the completed jobs' time to a result, to two significant digits.
+ * `checkpoints` of the `failed` jobs are segments of chains that have asked for another.
  */
 export interface PeriodCount {
   readonly start_ms: bigint;
@@ -6690,6 +6706,7 @@ export interface PeriodCount {
   readonly unanimous: number;
   readonly median_ms: bigint;
   readonly paid_micro: bigint;
+  readonly checkpoints: number;
 }
 
 /**

@@ -71,7 +71,13 @@ def start_run(
     lasting = [_make_relative(name, top) for name in decisions.withheld]  # what all bundles of the project withhold
     searched = [*wanted.withhold, *filter(os.path.lexists, lasting)] if wanted.bundle else []
     files.require_sent(searched, "withhold", "to search the bundle for its rows")
-    hosted = {"lasting": lasting, "private_outputs": decisions.private_outputs}
+    hosted: dict[str, object] = {"lasting": lasting, "private_outputs": decisions.private_outputs}
+    if wanted.each_row:
+        from quorate.cli.jobs.sweep_options import read_row_array  # slow import
+
+        rows = read_row_array(wanted.each_row, [steps[0], *request.arguments], dataclasses.replace(options, arg=()))
+        files.require_sent(rows.files, "each-row", "for an element")
+        hosted["rows"] = msgspec.to_builtins(rows)
     with tempfile.NamedTemporaryFile(buffering=0) as given:
         given.write(request.inputs[0])
         options = dataclasses.replace(

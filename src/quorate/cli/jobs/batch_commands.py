@@ -8,7 +8,7 @@ import time
 from collections.abc import Iterable, Sequence
 from datetime import datetime
 from pathlib import Path
-from typing import Any, get_args
+from typing import TYPE_CHECKING, Any, get_args
 
 import msgspec
 
@@ -33,9 +33,13 @@ from quorate.files.file_formatting import some
 from quorate.market.amount_formatting import in_credits
 from quorate.model.units import DAY_MS
 
+if TYPE_CHECKING:
+    from quorate.client.chains.segment_views import SegmentView
+
 WATCH_S = 0.5
 LOG_LINE_S = 10
 """Away from a terminal, `status --watch` prints at most one line in this time."""
+FAILURES_SHOWN = 3
 OVER_LISTED_MAX = 5
 """Beside the batches that are under way, `list` shows this many that are over."""
 
@@ -92,7 +96,7 @@ def describe_recovery(progress: BatchProgress) -> str:
     return f"quorate result {progress.batch} saves the state after segment {progress.chain.done:,}"
 
 
-def _finish(batch: Batch, progress: BatchProgress, *, is_json: bool) -> int:
+def finish(batch: Batch, progress: BatchProgress, *, is_json: bool) -> int:
     """Return the exit code for a batch that is over, or raise its error."""
     error = find_error(batch, progress)
     if error and progress.chain and progress.chain.segment > 1:
@@ -109,7 +113,7 @@ def show_status(batch: Batch, *, watch: bool, is_json: bool) -> int:
         if not is_json:
             print_notes(batch, progress.notes)
         warn_of_refuted_segment(batch)
-        return _finish(batch, progress, is_json=is_json)
+        return finish(batch, progress, is_json=is_json)
     progress = add_other_results(batch, read_progress(batch))
     refutation = warn_of_refuted_segment(batch)
     if is_json:
@@ -123,6 +127,11 @@ def show_status(batch: Batch, *, watch: bool, is_json: bool) -> int:
         render.say(f"job: {job}")
     if (progress.error or (is_single and progress.failed)) and (error := find_error(batch, progress)):
         render.say(f"error: {render.printable(str(error))}")
+    if not is_single:
+        for run in batch.list_runs(("failed",), FAILURES_SHOWN):
+            render.say(f"failed: {_describe_failure(run)}")
+        if progress.failed > FAILURES_SHOWN:
+            render.say(f"more: quorate list {batch.id} --state failed")
     render.say(f"paid: {_describe_payments(progress)}")
     if not is_single:
         render.say(f"results: {render.printable(progress.directory)}")
@@ -130,6 +139,11 @@ def show_status(batch: Batch, *, watch: bool, is_json: bool) -> int:
         render.say(f"values: {_describe_reading(progress)}")
     print_notes(batch, progress.notes)
     return 0
+
+
+def _describe_failure(run: BatchRun) -> str:
+    error = run.read_error()
+    return render.printable(f"for {run.file}, {error.message}" if error else run.file)
 
 
 def warn_of_refuted_segment(batch: Batch) -> dict[str, str]:
@@ -164,11 +178,11 @@ def add_other_results(batch: Batch, progress: BatchProgress) -> BatchProgress:
     order = batch.read_order()
     if not order.kind.saves_elements:
         return progress
-    from quorate.client.each.file_drafts import name_result_folders  # slow imports, which `list` does not need
+    from quorate.client.each.file_drafts import list_result_folders  # slow imports, which `list` does not need
     from quorate.client.each.file_results import list_other_results
 
     runs = batch.list_runs()
-    folders = name_result_folders([run.file for run in runs], order.directory)
+    folders = list_result_folders(batch)
     own = (folder for run, folder in zip(runs, folders, strict=True) if _has_result(run) or not progress.is_over)
     return msgspec.structs.replace(progress, notes=(*progress.notes, *list_other_results(Path(order.results), own)))
 
@@ -242,20 +256,44 @@ def show_result(batch: Batch, *, is_json: bool) -> int:
         print_notes(batch, progress.notes)
         raise errors.NotFinished(message, field="job", fix=fix)
     progress = add_other_results(batch, progress)
+    index = None
+    if batch.read_order().kind.saves_elements:
+        index = update_index(batch)
     if is_json:
         payments = batch.read_payments()
         runs = [_describe_run(run, payments.get(run.job)) for run in batch.list_runs()]
         for place, line in batch.read_remarks():
             runs[place].setdefault("remarks", []).append(line)
-        render.say_json(msgspec.structs.asdict(progress) | {"elements": runs})
+        render.say_json(msgspec.structs.asdict(progress) | {"elements": runs, "index": index and str(index)})
+        return finish(batch, progress, is_json=True)
+    print_notes(batch, progress.notes)
+    paid = in_credits(progress.paid_micro, rough=True) + _describe_unsettled(progress)
+    if progress.function:
+        render.note_field("done", f"{progress.done:,} of {render.plural(progress.runs, 'call')}; {paid}")
+        render.say(_describe_reading(progress))
     else:
-        print_notes(batch, progress.notes)
-        files = f"{progress.done:,} of {render.plural(progress.runs, 'call' if progress.function else 'file')}"
-        render.note_field(
-            "done", f"{files}; {in_credits(progress.paid_micro, rough=True)}{_describe_unsettled(progress)}"
-        )
-        render.say(_describe_reading(progress) if progress.function else render.printable(progress.directory))
-    return _finish(batch, progress, is_json=is_json)
+        saved = f"{progress.done:,} of {render.plural(progress.runs, 'run')} in {_shorten(progress.directory)}/"
+        render.note_field("saved", saved + (f"; {_shorten(index)} lists them all" if index else ""))
+        render.note_field("paid", paid)
+        render.say(render.printable(progress.directory))
+    return finish(batch, progress, is_json=False)
+
+
+def update_index(batch: Batch) -> Path | None:
+    """Write the index of a batch that is over, and return its path. A failure is only noted: the results are saved."""
+    from quorate.client.each.results_index import write_batch_index  # slow imports, which `list` does not need
+
+    try:
+        return write_batch_index(batch)
+    except errors.WorldError as error:
+        render.note_field("note", render.printable(f"the index of the runs was not written: {error.message}"))
+        return None
+
+
+def _shorten(path: str | Path) -> str:
+    """Return the path relative to the current directory if it is inside it."""
+    whole = Path(path)
+    return render.printable(str(whole.relative_to(Path.cwd()) if whole.is_relative_to(Path.cwd()) else whole))
 
 
 def _describe_run(run: BatchRun, paid_micro: int | None) -> dict[str, Any]:
@@ -280,16 +318,40 @@ def list_runs(name: str, states: str, limit: int, cursor: str, *, is_json: bool)
     runs = batch.list_runs(wanted, min(limit, sys.maxsize - 1) + 1, int(cursor or 0))
     following = str(runs.pop().place) if len(runs) > limit else ""
     payments = batch.read_payments()
+    kind = batch.read_order().kind
     if is_json:
-        render.say_json({"runs": [_describe_run(run, payments.get(run.job)) for run in runs], "next": following})
+        facts = {"runs": [_describe_run(run, payments.get(run.job)) for run in runs], "next": following}
+        render.say_json(facts | ({"segments": _list_segments(batch, limit)} if kind is BatchKind.CHAIN else {}))
         return 0
-    if runs:
-        render.say_table(("file", "state", "job"), [_format_run(run) for run in runs])
+    if kind is BatchKind.CHAIN and not (wanted or cursor):
+        segments = [_format_segment(segment) for segment in _list_segments(batch, limit)]
+        render.say_table(("segment", "state", "job", "elapsed", "credits"), segments)
+    elif runs and batch.read_order().checkpoint_exit_code:
+        from quorate.client.chains.store import Chain  # slow imports, which other batches do not need
+
+        rows = [(*_format_run(run), Chain(batch, run.digest).count_segments()) for run in runs]
+        render.say_table(("file" if kind is BatchKind.FILES else "run", "state", "job", "segments"), rows)
+    elif runs:
+        title = "run" if kind in (BatchKind.SEEDS, BatchKind.ROWS) else "file"
+        render.say_table((title, "state", "job"), [_format_run(run) for run in runs])
     else:
         render.note("no run of this batch matches these filters")
     if following:
         render.note_field("more", f"repeat the command with --cursor {following}")
     return 0
+
+
+def _list_segments(batch: Batch, limit: int) -> list[SegmentView]:
+    from quorate.client.chains.segment_views import list_segments  # slow imports, which other batches do not need
+
+    return list_segments(batch, limit)
+
+
+def _format_segment(segment: SegmentView) -> tuple[str, ...]:
+    state = f"failed ({render.printable(segment.error)})" if segment.error else segment.state
+    elapsed = "-" if segment.elapsed_ms is None else render.elapsed(segment.elapsed_ms)
+    paid = "-" if segment.paid_micro is None else in_credits(segment.paid_micro, unit=False)
+    return f"{segment.number:,}", state, render.short(segment.job) if segment.job else "-", elapsed, paid
 
 
 def _format_run(run: BatchRun) -> tuple[str, ...]:

@@ -46,16 +46,16 @@ def _redraft(batch: Batch, order: BatchOrder) -> FileDrafts:
     """Return the drafts that were submitted, which refuse any run that has changed since. Raises a UserError."""
     from quorate.cli.jobs.each_run import draft_each
     from quorate.cli.options.job_options import JobOptions
-    from quorate.client.each.file_drafts import describe_files
+    from quorate.client.each.file_drafts import describe_stored_runs
 
     runs = batch.list_runs()
     _enter_directory(order)
-    files = describe_files([run.file for run in runs])
+    each_runs = describe_stored_runs(batch)
     options = msgspec.convert(order.options, JobOptions, dec_hook=lambda _, value: Path(value))
     if order.image:  # the user has agreed to send this digest, whatever its tag names now
         options = dataclasses.replace(options, container=f"docker://{order.image.reference}", share_private_image=True)
     # The user has agreed to the files that are sent, and the stored digests show that they are still the same.
-    drafts = draft_each(files, order.words, options, Path(order.results), here=False, has_consent=True)
+    drafts = draft_each(each_runs, order.words, options, Path(order.results), here=False, has_consent=True)
     drafts.expect([run.digest for run in runs], order.settings)
     return drafts
 

@@ -1,4 +1,4 @@
-"""`quorate submit --each` and `quorate quote --each`: quotes a batch, stores it, and starts its feeder."""
+"""`submit` and `quote` with `--each`, `--seeds` or `--each-row`: quotes a batch, stores it, and starts its feeder."""
 
 from __future__ import annotations
 
@@ -15,7 +15,8 @@ from quorate.api.error_codes import error_named
 from quorate.cli.jobs import run_summary
 from quorate.cli.jobs.each_run import draft_each
 from quorate.cli.jobs.result_output import destination
-from quorate.cli.options.batch_options import BatchOptions
+from quorate.cli.jobs.sweep_options import find_runs
+from quorate.cli.options.batch_options import BatchOptions, RunSources
 from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.options.job_options import JobOptions
 from quorate.cli.options.option_checks import list_typed
@@ -39,7 +40,7 @@ from quorate.client.batches.records import (
     find_batch,
     list_batches,
 )
-from quorate.client.batches.starting import BatchRequest, launch_batch
+from quorate.client.batches.starting import BatchRequest, Launch, launch_batch
 from quorate.client.batches.terms import compute_batch_most_micro, compute_most_micro, read_vote_terms
 from quorate.client.blocking import connect
 from quorate.client.chains.chain_runs import list_emptied_runs, require_same_terms, store_terms, with_proof
@@ -48,7 +49,8 @@ from quorate.client.chains.store import Chain, list_chains
 from quorate.client.client import COLLUDERS_PER_MILLE
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, Fitted, needs_fuel_first
-from quorate.client.each.file_drafts import FileDrafts, find_files
+from quorate.client.drafting.segment_drafts import fit_to_protocol
+from quorate.client.each.file_drafts import FileDrafts
 from quorate.client.each.file_results import open_results
 from quorate.client.records.draft_origin import image_as_data
 from quorate.crypto.digests import digest
@@ -85,20 +87,19 @@ def submit_batch(words: Sequence[str], options: JobOptions, wanted: BatchOptions
     if options.checkpoint_exit_code is not None and options.proof != OWN.method:
         options = dataclasses.replace(options, away=True)  # `run` needs it for a script, and must find the same chains
     request = _EachRequest(words, options, wanted, output)
-    batch, outcome = launch_batch(request)
-    if outcome == "running":
-        return describe_running(batch)
+    launch = launch_batch(request)
+    if launch.outcome == "running":
+        return describe_running(launch.batch)
     missing = len(request.missing)
-    total = len(request.drafts.files)
+    total = len(request.drafts.runs)
     count = render.plural(missing, "run") + (f" of {total:,}" if missing < total else "")
-    return describe_started(batch, f"batch {batch.id}: {count}")
+    return describe_started(launch, f"batch {launch.batch.id}: {count}")
 
 
 class _EachRequest(BatchRequest):
     """A batch whose runs save their files in `elements/`. The constructor drafts and quotes it."""
 
     def __init__(self, words: Sequence[str], options: JobOptions, wanted: BatchOptions, output: OutputOptions) -> None:
-        assert wanted.each is not None
         self._words = words
         self._options = options
         self._wanted = wanted
@@ -109,9 +110,12 @@ class _EachRequest(BatchRequest):
         self.missing: list[int] = []
         """The places of the runs whose results are not saved, once the batch is planned."""
         with run_summary.holding_notes():
-            self.drafts = draft_each(find_files(wanted.each, self._results), words, options, self._results, here=False)
+            runs, self.sweep = find_runs(wanted, words, options, self._results)
+            self.drafts = draft_each(runs, words, options, self._results, here=False)
             place = os.fsencode(os.path.realpath(self._results))
-            self.digest = digest("draft", self.drafts.identity, place, os.fsencode(wanted.each)).hex()
+            # With more seeds or another table it is still the same batch, which runs only what is new.
+            source = wanted.each or ("\0seeds" if wanted.seeds else "\0rows")
+            self.digest = digest("draft", self.drafts.identity, place, os.fsencode(source)).hex()
             earlier = None if wanted.force else find_batch(self.digest[:ID_CHARACTERS])
             self._asked = draft_first_job(_draft_largest(self.drafts), options, earlier)
             self._fitted = fit_first_job(self._asked, COLLUDERS_PER_MILLE)
@@ -132,7 +136,7 @@ class _EachRequest(BatchRequest):
             message = f"batch {batch.id} was started with another time zone or other environment variables"
             fix = "restore them to continue it, or pass --force to run everything again"
             raise errors.ContradictoryOptions(message, field="each", fix=fix)
-        runs = [BatchRun(place, file.name, drafts.names[place]) for place, file in enumerate(drafts.files)]
+        runs = [BatchRun(place, run.name, drafts.names[place]) for place, run in enumerate(drafts.runs)]
         with open_results(drafts, self._out) as saved:
             self.missing = saved.list_missing(is_forced=is_forced)
         self._emptied &= {drafts.names[place] for place in self.missing}
@@ -152,6 +156,8 @@ class _EachRequest(BatchRequest):
             build_order(self.digest, self._words, self._options, self._fitted),
             name=self.drafts.template.name,
             pattern=self._wanted.each or "",
+            seeds=self._wanted.seeds or "",
+            table=self._wanted.each_row or "",
             out=str(self._out) if self._out else None,
             results=os.path.abspath(self._results),
             settings=self.drafts.settings,
@@ -199,12 +205,14 @@ def build_order(name: str, words: Sequence[str], options: JobOptions, fitted: Fi
     )
 
 
-def describe_started(batch: Batch, what: str) -> Submitted:
-    order = batch.read_order()
+def describe_started(launch: Launch, what: str) -> Submitted:
+    order = launch.batch.read_order()
     most = in_credits(order.most_micro, rough=True)
     if order.checkpoint_exit_code:
         most += " for all segments" + ("" if order.has_budget else " (--budget sets another limit)")
-    return Submitted(batch, "started", f"{what}, at most {most}; you can close this terminal")
+    if launch.logout_note:
+        render.note_field("note", launch.logout_note)
+    return Submitted(launch.batch, "started", f"{what}, at most {most}; you can close this terminal")
 
 
 def _require_own_directory(batch: Batch, results: Path) -> None:
@@ -244,7 +252,7 @@ def _describe_odds(risk: Risk, runs: int, *, are_chains: bool) -> str:
 
 
 def _draft_largest(drafts: FileDrafts) -> Draft:
-    return drafts.draft([max(range(len(drafts.files)), key=drafts.measure)])
+    return drafts.draft([max(range(len(drafts.runs)), key=drafts.measure)])
 
 
 def draft_first_job(draft: Draft, options: JobOptions, earlier: Batch | None) -> Draft:
@@ -261,6 +269,8 @@ def fit_first_job(first: Draft, colluders_per_mille: int) -> Fitted:
     """Return the job fitted to the network. Raise a UserError if it cannot run now."""
     with connect() as compute:
         compute.providers()  # the feeder needs this right, which a token may lack
+        if first.segment:
+            first = fit_to_protocol(first, compute.node_state().protocol)
         draft = compute.fit(first).draft
         quote = compute.quote(draft, colluders_per_mille)
     if quote.error:
@@ -308,13 +318,15 @@ def describe_running(batch: Batch) -> Submitted:
     return Submitted(batch, "running", f"{_name_batch(batch)} was started before; nothing was added")
 
 
-def quote_batch(words: Sequence[str], options: JobOptions, pattern: str, share: int, output: OutputOptions) -> int:
+def quote_batch(
+    words: Sequence[str], options: JobOptions, sources: RunSources, share: int, output: OutputOptions
+) -> int:
     """Print the price and the odds of a batch. `share` is the share of colluders, in thousandths."""
     results = Path(ELEMENTS_FOLDER)
     with run_summary.holding_notes():
-        drafts = draft_each(find_files(pattern, results), words, options, results, here=False)
+        drafts = draft_each(find_runs(sources, words, options, results)[0], words, options, results, here=False)
         quote = fit_first_job(draft_first_job(_draft_largest(drafts), options, None), share).quote
-    count = len(drafts.files)
+    count = len(drafts.runs)
     are_chains = options.checkpoint_exit_code is not None
     most_micro = options.budget or compute_batch_most_micro(count, compute_most_micro(quote), are_chains=are_chains)
     if output.json:

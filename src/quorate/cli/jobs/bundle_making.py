@@ -24,7 +24,7 @@ from quorate.cli.options.bundle_options import HostedResultOptions, RunResultOpt
 from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.options.job_options import JobOptions
 from quorate.cli.options.modes import Mode
-from quorate.cli.options.option_checks import list_typed, require_honoured
+from quorate.cli.options.option_checks import list_typed, require_compatible, require_honoured
 from quorate.cli.terminal import confirmation, foreground, render
 from quorate.cli.terminal.bundle_summary import announce_bundle
 from quorate.cli.terminal.publishing_notes import print_progress
@@ -40,6 +40,7 @@ from quorate.files.job_paths import name_of
 from quorate.files.project_files import SAVED_COMMAND_FILE
 from quorate.files.user_notes import ImportantNote
 from quorate.model.program import NATIVE
+from quorate.model.runs.step_array import StepArray
 from quorate.publishing import making
 from quorate.publishing.making import BundleMaker, FirstRun, LocalRunner
 from quorate.publishing.private_data.decisions import Consent, Decisions, read_decisions
@@ -114,6 +115,15 @@ def run_project(
     return start_run(request_of(options, words, "project"), options, result_options, output, clock_ms, on_drafted)
 
 
+def _read_array(words: Sequence[str], options: JobOptions, result_options: RunResultOptions) -> StepArray | None:
+    if not result_options.each_row:
+        return parse_array(result_options.seeds, result_options.each, options.seed)
+    from quorate.cli.jobs.sweep_options import read_row_array  # slow import
+
+    require_compatible(list_typed(result_options))  # the saved command may have --seeds or --each
+    return read_row_array(result_options.each_row, words, options)
+
+
 @foreground.interrupt_on_termination()
 def run_steps(
     words: Sequence[str],
@@ -134,7 +144,7 @@ def run_steps(
         has_new_clock=result_options.new_clock,
         is_forced=result_options.force,
         wants_plain_run=result_options.plain_run,
-        array=parse_array(result_options.seeds, result_options.each, options.seed),
+        array=hosted.rows if hosted and hosted.rows else _read_array(words, options, result_options),
         excluded=[Path(SAVED_COMMAND_FILE)],
     )
     if options.away:

@@ -60,11 +60,13 @@ from quorate.crypto.digests import digest
 
 
 def run_chains(words: Sequence[str], options: JobOptions, results: RunResultOptions, output: OutputOptions) -> int:
-    """Run a chain for each file of --each at providers, and wait for them."""
+    """Run a chain for each file or row at providers, and wait for them."""
     if results.exit_code:
         message = "--exit-code cannot be used with chains for --each at providers"
         raise errors.ContradictoryOptions(message, field="exit-code", fix="omit --exit-code")
-    wanted = BatchOptions(each=results.each, out=results.out, force=results.force)
+    wanted = BatchOptions(
+        each=results.each or None, each_row=results.each_row or None, out=results.out, force=results.force
+    )
     batch = _wait(batch_submission.submit_batch(words, options, wanted, output), output)
     return batch_commands.show_result(batch, is_json=output.json)
 
@@ -126,11 +128,11 @@ class ChainCommand:
             return Submitted(earlier, "finished", f"chain {earlier.id} has its result already; --force runs it again")
         if earlier:
             batch_submission.note_kept_packages(earlier, request.packages)
-        batch, outcome = launch_batch(request)
-        if outcome == "running":
-            return batch_submission.describe_running(batch)
+        launch = launch_batch(request)
+        if launch.outcome == "running":
+            return batch_submission.describe_running(launch.batch)
         start = f" from segment {request.done + 1:,}" if request.done else ""
-        return batch_submission.describe_started(batch, f"chain {batch.id}{start}")
+        return batch_submission.describe_started(launch, f"chain {launch.batch.id}{start}")
 
     def run_at_providers(self, where: Destination, allowance: RunAllowance) -> int:
         """Start the chain, wait for it, and deliver its result. Raises RunAgain."""

@@ -21,7 +21,7 @@ from quorate.client.batches.records import Batch, BatchKind, BatchProgress, Batc
 from quorate.client.blocking import connect
 from quorate.client.chains.rules import JoinedRun, join_segments
 from quorate.client.chains.store import Chain, SegmentRow
-from quorate.client.each.file_drafts import describe_files
+from quorate.client.each.file_drafts import list_result_folders
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import elements_of
 from quorate.client.results.large_files import list_contents
@@ -32,7 +32,6 @@ from quorate.client.results.unchecked_saving import keep_unchecked
 from quorate.files.private import world_error
 from quorate.market.amount_formatting import in_credits
 from quorate.model.runs.large_files import read_large_files
-from quorate.model.runs.step_array import ELEMENTS_FOLDER
 from quorate.model.runs.trap import RunStatus
 from quorate.receipt.chain import encode_chain
 
@@ -80,12 +79,13 @@ class Delivery(NamedTuple):
             render.note_field("saved" if self.error else "done", "; ".join(filter(None, parts)))
 
 
-def load_state(chain: Chain) -> tuple[JoinedRun, str]:
-    """Return the files of a chain's latest segment with what all have printed, and that segment's job. Raises
-    ResultGone."""
-    output = chain.read_output()  # this raises an error if an interrupted --force has removed the segments
-    latest = chain.find_latest()
-    assert latest is not None
+def load_state(chain: Chain) -> tuple[JoinedRun, SegmentRow]:
+    """Return the files of a chain's latest segment with what all have printed, and that segment. Raises ResultGone."""
+    while True:  # the feeder may add a segment between these reads
+        latest = chain.find_latest()
+        output = chain.read_output()  # this raises an error if an interrupted --force has removed the segments
+        if latest and latest == chain.find_latest():
+            break
     (element,) = elements_of(output, unchecked=Unchecked(is_missing=True) if output.vote_on else None)
     has_large = bool(read_large_files(output.files))
     if has_large or (output.vote_on and latest.is_last):
@@ -97,12 +97,12 @@ def load_state(chain: Chain) -> tuple[JoinedRun, str]:
                 raise _explain_expiry(chain, latest) from None
     if latest.is_last:  # the vote may be `no_match`, which `accept_removed_state` has accepted
         element = dataclasses.replace(element, status=RunStatus.SUCCESS)
-    return join_segments(element, chain.list_outputs()), latest.job
+    return join_segments(element, chain.list_outputs()), latest
 
 
 def _explain_expiry(chain: Chain, latest: SegmentRow) -> errors.ResultGone:
     message = f"the node no longer has the result of segment {latest.number:,}, so its large files cannot be saved"
-    fix = "run the command that started the chain, which still continues from that state"
+    fix = "if the chain is running, try again; otherwise its command still continues from that state"
     if latest.is_last:
         fix = f"add --force to its command to run the chain again; quorate receipt {chain.batch.id} still works"
     return errors.ResultGone(message, field="job", fix=fix)
@@ -111,7 +111,8 @@ def _explain_expiry(chain: Chain, latest: SegmentRow) -> errors.ResultGone:
 def deliver_result(batch: Batch, where: Destination, output: OutputOptions, *, has_run: bool = False) -> int:
     """Deliver the result of a single chain that has succeeded. A command that `has_run` it also prints its log."""
     chain = Chain(batch, batch.list_runs()[0].digest)
-    joined, job = load_state(chain)
+    joined, last = load_state(chain)
+    job = last.job
     progress = batch.read_progress()
     assert progress.chain is not None
     log, _ = split_off_remarks(joined.log)  # the notes of the chain have them
@@ -131,11 +132,13 @@ def describe_failure(progress: BatchProgress, error: errors.QuorateError) -> dic
     return facts | {"error": str(error), "notes": progress.notes, "unsettled_jobs": progress.unsettled_jobs}
 
 
-def show_result(batch: Batch, where: Destination, output: OutputOptions) -> int:
+def show_result(batch: Batch, where: Destination, output: OutputOptions, *, accepts_partial: bool = False) -> int:
     """Deliver the result of a batch of chains. For a chain that has not succeeded, save its latest state instead."""
     progress = batch_commands.read_progress(batch)
     is_single = batch.read_order().kind is BatchKind.CHAIN
     error = batch_commands.find_error(batch, progress) if progress.is_over else None
+    if accepts_partial and not progress.is_over:
+        return _save_while_running(batch, progress, where, output)
     if not is_single and (where.exit_code or (where.folder and not error)):
         message = "a batch saves its results where quorate submit was told to; --out is only for unfinished chains"
         raise errors.ContradictoryOptions(message, field="job", fix="omit that option")
@@ -144,7 +147,8 @@ def show_result(batch: Batch, where: Destination, output: OutputOptions) -> int:
     if not progress.is_over:
         batch_commands.print_notes(batch, progress.notes)
         message = f"the chain has not ended: {batch_commands.describe_progress(progress)}"
-        raise errors.NotFinished(message, field="job", fix=f"wait for it with quorate status {batch.id} --watch")
+        fix = f"wait for it with quorate status {batch.id} --watch, or add --partial to save its last agreed state"
+        raise errors.NotFinished(message, field="job", fix=fix)
     if error is None:
         return deliver_result(batch, where, output)
     progress = batch_commands.add_other_results(batch, progress)
@@ -154,10 +158,35 @@ def show_result(batch: Batch, where: Destination, output: OutputOptions) -> int:
     saved = _save_states(batch, where.folder, output)
     if output.json:
         render.say_json(describe_failure(progress, error) | refutation | {"files": saved_as_data(saved)})
-    elif saved and progress.chain:
-        what = "the last agreed state" if progress.chain.agreed == progress.chain.done else "the last state, unchecked"
-        render.note_field("saved", "; ".join((f"{what}, not the final result", *run_summary.files_parts(saved))))
+    else:
+        _report_states(saved, progress)
+    if not is_single:
+        batch_commands.update_index(batch)
     return ended(error, (), where, output)
+
+
+def _save_while_running(batch: Batch, progress: BatchProgress, where: Destination, output: OutputOptions) -> int:
+    """Save the states of the chains that are under way. Raises NotFinished if none has one yet."""
+    if not output.json:
+        batch_commands.print_notes(batch, progress.notes)
+    refutation = batch_commands.warn_of_refuted_segment(batch)
+    saved = _save_states(batch, where.folder, output)
+    if not saved:
+        fix = f"see quorate status {batch.id}, and try again later"
+        raise errors.NotFinished("no unfinished chain has a state yet", field="job", fix=fix)
+    if output.json:
+        facts = {"state": "running", "batch": batch.id, "chain": progress.chain, "files": saved_as_data(saved)}
+        render.say_json(facts | refutation)
+    else:
+        _report_states(saved, progress)
+    return 0
+
+
+def _report_states(saved: list[SavedFile], progress: BatchProgress) -> None:
+    if saved and progress.chain:
+        is_agreed = progress.chain.agreed == progress.chain.done and progress.chain.done
+        what = "the last agreed state" if is_agreed else "the last state, unchecked"
+        render.note_field("saved", "; ".join((f"{what}, not the final result", *run_summary.files_parts(saved))))
 
 
 def _name_runs(batch: Batch) -> list[tuple[BatchRun, str]]:
@@ -165,8 +194,7 @@ def _name_runs(batch: Batch) -> list[tuple[BatchRun, str]]:
     runs = batch.list_runs()
     if batch.read_order().kind is BatchKind.CHAIN:
         return [(runs[0], "")]
-    files = describe_files([run.file for run in runs])
-    return [(run, file.folder.removeprefix(f"{ELEMENTS_FOLDER}/")) for run, file in zip(runs, files, strict=True)]
+    return list(zip(runs, list_result_folders(batch), strict=True))
 
 
 def _save_states(batch: Batch, out: Path | None, output: OutputOptions) -> list[SavedFile]:
@@ -175,16 +203,19 @@ def _save_states(batch: Batch, out: Path | None, output: OutputOptions) -> list[
     saved = []
     for run, name in _name_runs(batch):
         chain = Chain(batch, run.digest)
-        if run.state == "done" or not (count := chain.count_segments()):
+        if run.state == "done" or not chain.count_segments():
             continue
         try:
-            files = list_contents(load_state(chain)[0].element.files)
+            state, latest = load_state(chain)
         except errors.ResultGone as error:
             if not name:
                 raise
             render.note_field("note", render.printable(f"for {run.file}, {error.message}; {error.fix}"))
             continue
-        folder = out / name if out else Path(f"unfinished-{batch.id}", name, f"segment-{count}")
+        files = list_contents(state.element.files)
+        if not output.json:
+            batch_commands.print_notes(batch, state.list_notes())
+        folder = out / name if out else Path(f"unfinished-{batch.id}", name, f"segment-{latest.number}")
         save = partial(save_files, files, folder)
         saved += foreground.run(partial(save_with_progress, files, save, json=output.json))
     return saved

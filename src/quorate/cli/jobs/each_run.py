@@ -1,4 +1,4 @@
-"""`quorate run --each` for a module or a container, or for a script with `--away`: one job for each file."""
+"""`quorate run --each` and `--each-row` for a module, a container, or a script with `--away`: one job for each run."""
 
 from __future__ import annotations
 
@@ -15,32 +15,41 @@ from quorate.cli.jobs import run_summary
 from quorate.cli.jobs.job_draft import draft_request, request_of, with_options
 from quorate.cli.jobs.named_files import find_overlap, list_module_inputs, refuse_withheld
 from quorate.cli.jobs.result_output import Destination, destination, ended, saved_as_data
+from quorate.cli.jobs.sweep_options import find_runs, require_consent
+from quorate.cli.options.batch_options import RunSources
 from quorate.cli.options.bundle_options import RunResultOptions
 from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.options.job_options import JobOptions
 from quorate.cli.options.option_checks import list_typed
 from quorate.cli.terminal import foreground, render
+from quorate.client.batches.sweeps import Sweep
 from quorate.client.blocking import connect
 from quorate.client.chains.local_chains import LocalChainWork
 from quorate.client.chains.rules import digest_packages, identify_chain
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, Fitted
 from quorate.client.drafting.input_sources import is_contract
 from quorate.client.drafting.request_to_job import builder_of, is_function, is_model
-from quorate.client.each.file_drafts import EachFile, FileDrafts, find_files
+from quorate.client.each.file_drafts import EachRun, FileDrafts
 from quorate.client.each.file_results import UNCHECKED_FOLDER, Ending, FileResults, list_other_results, open_results
 from quorate.client.each.file_runs import NewJobs, run_away, run_here
 from quorate.client.each.pacing import Pacing
+from quorate.client.each.results_index import IndexRow, write_index
 from quorate.client.each.run_work import RunWork
+from quorate.client.each.sweep_runs import refuse_placeholders_in_code
 from quorate.client.functions.map_progress import MapProgress
 from quorate.client.records.draft_origin import image_as_data
 from quorate.client.results.remarks import summarize_remarks
+from quorate.execute.native.array_elements import SEED_VARIABLE
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
 from quorate.market.amount_formatting import in_credits
 from quorate.model.program import NATIVE
 from quorate.model.runs.step_array import ELEMENTS_FOLDER, PLACEHOLDER
+from quorate.model.runs.workspace import RunInput
+from quorate.model.serialization.codec import decode
 from quorate.model.units import MicroCredits
 from quorate.scripts.job_files import placed
+from quorate.scripts.request import RunRequest
 from quorate.scripts.steps.job_step import is_step
 
 
@@ -63,11 +72,13 @@ def run_each(
     folder = (where.folder or Path()) / ELEMENTS_FOLDER
     began = time.monotonic()
     with run_summary.holding_notes():
-        drafts = draft_each(find_files(result_options.each, folder), words, options, folder, here)
+        sources = RunSources(each=result_options.each or None, each_row=result_options.each_row)
+        runs, sweep = find_runs(sources, words, options, folder)
+        drafts = draft_each(runs, words, options, folder, here)
     with open_results(drafts, where.folder) as results:
         is_forced = result_options.force
         missing = results.list_missing(is_forced=is_forced)
-        progress = MapProgress(drafts.template.name, len(missing), has_parts=True, unit="files")
+        progress = MapProgress(drafts.template.name, len(missing), has_parts=True, unit=f"{_name_unit(drafts)}s")
         show = partial(_show_log, progress, output)
         work = RunWork(drafts, results, show)
         if exit_code := options.checkpoint_exit_code:
@@ -83,7 +94,20 @@ def run_each(
                 pacing = Pacing(options.budget, results.earlier_micro, partial(_announce, drafts, len(missing), output))
                 with connect() as compute:
                     new = run_away(compute, work, missing, pacing, progress, is_forced=is_forced)
+    if sweep:
+        _write_index(folder, sweep, results, output)
     return _report(Finished(drafts, results, work, new, int(1000 * (time.monotonic() - began))), where, output)
+
+
+def _write_index(folder: Path, sweep: Sweep, results: FileResults, output: OutputOptions) -> None:
+    rows = []
+    for place, run in enumerate(sweep.runs):
+        _, error, job = results.endings.get(place, Ending(None, None))
+        state, message = ("failed", error.message) if error else ("done", "")
+        rows.append(IndexRow(run.name, state, run.folder, results.prices_micro.get(place), run.cells, job, message))
+    index = write_index(folder, sweep.columns, rows)
+    if not output.json:
+        render.note_field("index", f"{index} lists each row with its directory")
 
 
 @contextlib.contextmanager
@@ -98,40 +122,51 @@ def _printing_remarks(drafts: FileDrafts, work: RunWork, output: OutputOptions) 
 
 
 def _summarize_remarks(drafts: FileDrafts, work: RunWork) -> list[str]:
-    return summarize_remarks({drafts.files[place].name: work.remarks[place] for place in sorted(work.remarks)})
+    return summarize_remarks({drafts.runs[place].name: work.remarks[place] for place in sorted(work.remarks)})
+
+
+def _build_request(runs: Sequence[EachRun], words: Sequence[str], options: JobOptions) -> tuple[RunRequest, bool]:
+    """Return the request that all runs share, whose arguments have placeholders, and whether it runs a script."""
+    own = dict.fromkeys(file.name for run in runs for file in run.files)
+    request = dataclasses.replace(request_of(options, words), each_files=list(own))
+    program = request.program
+    is_script = not request.container and is_step(program, request.arguments)
+    is_other = not is_script and (is_function(program) or is_model(program))
+    option = "seeds" if runs[0].seed is not None else "each-row" if runs[0].is_of_sweep else "each"
+    if not request.container and (is_other or is_contract(Path(program))):
+        message = f"--{option} runs scripts, WebAssembly commands and containers, and {program} is none of these"
+        raise errors.InvalidField(message, field=option, fix="check the program's name, or run it in a loop")
+    if any(request.inputs):
+        message = f"the runs of --{option} cannot share standard input"
+        raise errors.ContradictoryOptions(message, field=option, fix="pass that input with --file, or add < /dev/null")
+    if option == "seeds":
+        request = dataclasses.replace(request, environment={**request.environment, SEED_VARIABLE: PLACEHOLDER})
+    if option == "each" and not any(PLACEHOLDER in word for word in request.arguments):
+        request = dataclasses.replace(request, arguments=[*request.arguments, PLACEHOLDER])
+    if not (is_script or request.container or request.public or request.files or request.folders or request.data):
+        request = dataclasses.replace(request, files=list_module_inputs(request.arguments))
+    if is_script:  # default to native, as a local run does, so that all runs get the same runtime
+        request = dataclasses.replace(request, runtime=request.runtime or NATIVE)
+    return request, is_script
 
 
 def draft_each(
-    files: list[EachFile],
+    runs: list[EachRun],
     words: Sequence[str],
     options: JobOptions,
     folder: Path,
     here: bool,
     has_consent: bool = False,
 ) -> FileDrafts:
-    """Draft the runs whose results go to `folder`. With `has_consent`, send the files that a script needs unasked."""
-    request = dataclasses.replace(request_of(options, words), each_files=[file.name for file in files])
-    program = request.program
-    is_script = not request.container and is_step(program, request.arguments)
-    is_other = not is_script and (is_function(program) or is_model(program))
-    if not request.container and (is_other or is_contract(Path(program))):
-        message = f"--each runs scripts, WebAssembly commands and containers, and {program} is none of these"
-        raise errors.InvalidField(
-            message, field="each", fix="check the program's name, or run it for each file in a loop"
-        )
-    if any(request.inputs):
-        message = "the runs of --each cannot share standard input"
-        raise errors.ContradictoryOptions(message, field="each", fix="pass that input with --file, or add < /dev/null")
-    if not any(PLACEHOLDER in word for word in request.arguments):
-        request = dataclasses.replace(request, arguments=[*request.arguments, PLACEHOLDER])
-    if not (is_script or request.container or request.public or request.files or request.folders or request.data):
-        request = dataclasses.replace(request, files=list_module_inputs(request.arguments))
-    if is_script:  # default to native, as a local run does, so that all files get the same runtime
-        request = dataclasses.replace(request, runtime=request.runtime or NATIVE)
-        if has_consent and request.needed == "ask":
-            request = dataclasses.replace(request, needed="send")
+    """Draft the runs whose results go to `folder`. With `has_consent`, send the files that they need unasked."""
+    request, is_script = _build_request(runs, words, options)
+    asked = request
+    if is_script and has_consent and request.needed == "ask":
+        request = dataclasses.replace(request, needed="send")
+    if runs[0].is_of_sweep and not is_script and request.needed == "send":  # here it only covers the runs' own files
+        request = dataclasses.replace(request, needed="ask")
     named = [placed(one)[1] for one in (*request.files, *request.folders, *options.data)]
-    inputs = [program, *named, *(file.name for file in files)]
+    inputs = [request.program, *named, *request.each_files]
     if inside := find_overlap(inputs, [folder]):
         message = f"the input {inside} overlaps with {folder}/, which gets the results"
         raise errors.ContradictoryOptions(message, field="out", fix="pass --out a directory apart from the inputs")
@@ -139,13 +174,22 @@ def draft_each(
     template = with_options(builder, options, request)
     if not here:
         refuse_withheld([*inputs, *map(name_of, template.origin.sent if template.origin else ())], "each")
+    if runs[0].cells is not None and request.container:  # the image's entry point may be a shell
+        given = decode(template.input, RunInput)
+        refuse_placeholders_in_code([given.workspace.name, *given.arguments])
+    if runs[0].is_of_sweep and not (here or has_consent):
+        require_consent(asked, runs, is_script=is_script)
 
-    drafts = FileDrafts(files, request, builder, template, partial(draft_request, options, budget_micro=options.budget))
+    drafts = FileDrafts(runs, request, builder, template, partial(draft_request, options, budget_micro=options.budget))
     if options.checkpoint_exit_code is not None:
         drafts.identity = identify_chain(template, words, list_typed(options))
-        drafts.packages = dict.fromkeys(range(len(files)), digest_packages(template))
+        drafts.packages = dict.fromkeys(range(len(runs)), digest_packages(template))
         drafts.skips_missing = options.skip_missing
     return drafts
+
+
+def _name_unit(drafts: FileDrafts) -> str:
+    return "row" if drafts.runs[0].is_of_sweep else "file"
 
 
 def _show_log(progress: MapProgress, output: OutputOptions, text: str) -> None:
@@ -161,7 +205,7 @@ def _announce(drafts: FileDrafts, count: int, output: OutputOptions, first: Fitt
     template = drafts.template
     usual = MicroCredits(BUDGET_DEFAULT_MICRO)
     run_summary.announce(dataclasses.replace(first.draft, hold="usual", budget_micro=usual), first.quote)
-    line = f"{render.plural(count, 'file')} in all, sent in the same way"
+    line = f"{render.plural(count, _name_unit(drafts))} in all, sent in the same way"
     if run_summary.limit_matters(template):
         most_micro = template.budget_micro * (1 if template.hold == "named" else count)
         line += f"; at most {in_credits(most_micro)} together"
@@ -171,12 +215,12 @@ def _announce(drafts: FileDrafts, count: int, output: OutputOptions, first: Fitt
 def _report(finished: Finished, where: Destination, output: OutputOptions) -> int:
     drafts, results, work, new, elapsed_ms = finished
     endings = dict(sorted(results.endings.items()))
-    failed = {drafts.files[place].name: ending for place, ending in endings.items() if ending.error}
+    failed = {drafts.runs[place].name: ending for place, ending in endings.items() if ending.error}
     error = next((ending.error for ending in failed.values()), None)
     unchecked = str((where.folder or Path()) / UNCHECKED_FOLDER)
     other_results = _list_other_results(drafts, endings, where)
     if output.json:
-        elements = [_describe(file, endings.get(place), where) for place, file in enumerate(drafts.files)]
+        elements = [_describe(file, endings.get(place), where) for place, file in enumerate(drafts.runs)]
         for place, remarks in work.remarks.items():
             if remarks:
                 elements[place]["remarks"] = list(map(str, remarks))
@@ -191,8 +235,8 @@ def _report(finished: Finished, where: Destination, output: OutputOptions) -> in
     else:
         for line in other_results:
             render.note_field("note", line)
-        parts = [f"{len(drafts.files) - len(failed):,} of {render.plural(len(drafts.files), 'file')}"]
-        if unchanged := len(drafts.files) - len(endings):
+        parts = [f"{len(drafts.runs) - len(failed):,} of {render.plural(len(drafts.runs), _name_unit(drafts))}"]
+        if unchanged := len(drafts.runs) - len(endings):
             parts.append(f"{unchanged:,} unchanged")
         if results.removed_count:
             parts.append(f"removed {render.plural(results.removed_count, 'earlier result')} of failed runs")
@@ -225,11 +269,11 @@ def _describe_cost(finished: Finished) -> list[str]:
 def _list_other_results(drafts: FileDrafts, endings: dict[int, Ending], where: Destination) -> list[str]:
     """Return a note on the results of files that no longer match, or whose new runs have replaced nothing."""
     lost = {place for place, ending in endings.items() if ending.element is None}
-    own = (file.folder.partition("/")[2] for place, file in enumerate(drafts.files) if place not in lost)
+    own = (file.folder.partition("/")[2] for place, file in enumerate(drafts.runs) if place not in lost)
     return list_other_results((where.folder or Path()) / ELEMENTS_FOLDER, own)
 
 
-def _describe(file: EachFile, ending: Ending | None, where: Destination) -> dict[str, Any]:
+def _describe(file: EachRun, ending: Ending | None, where: Destination) -> dict[str, Any]:
     facts = {"file": file.name, "directory": str((where.folder or Path()) / file.folder)}
     if ending is None:
         return facts | {"status": "unchanged"}

@@ -211,6 +211,7 @@ def request_of(options: JobOptions, words: Sequence[str], purpose: Purpose = "jo
         entrypoint_files=() if options.file else _named_by_command(options, request, ["", *arguments[:1]]),
         repeatable=options.repeatable,
         vote_on=options.vote_on,
+        kept_folders=options.keep_dir,
         one_in=options.one_in,
         public=options.public,
         anonymous=options.anonymous,

@@ -9,7 +9,7 @@ from cyclopts import Parameter
 from quorate import errors
 from quorate.api.error_codes import exit_code
 from quorate.cli.hosts.tickets import find_ticket
-from quorate.cli.jobs.job_ids import JobArgument, OfPrivacy, job_named, with_sender
+from quorate.cli.jobs.job_ids import JobArgument, OfPrivacy, batch_named, job_named, with_sender
 from quorate.cli.jobs.live_log import UNCHECKED, LiveLog, sanitize_output
 from quorate.cli.jobs.progress import ending
 from quorate.cli.options.global_options import PLAIN, OutputOptions
@@ -44,6 +44,8 @@ def logs(
 ) -> int:
     """Print what the program wrote to standard error; for an array job, one run after another.
 
+    With the id of a chain, print the output and the log of its segments so far.
+
     Parameters
     ----------
     follow
@@ -53,6 +55,10 @@ def logs(
         from quorate.cli.hosts import following
 
         return following.show_logs(ticket, follow=follow, is_json=output.json)
+    if job and not privacy and (batch := batch_named(job)) and batch.read_order().checkpoint_exit_code:
+        from quorate.cli.jobs.chain_logs import show_logs
+
+        return show_logs(batch, follow=follow, is_json=output.json)
 
     async def work(client: Client) -> int:
         view = await job_named(client, job, privacy)

@@ -12,7 +12,7 @@ from typing import Any
 from quorate.cli import products
 from quorate.cli.hooks import JobRunner
 from quorate.cli.jobs.job_draft import find_program, is_proved, tier_asked
-from quorate.cli.options.batch_options import BatchOptions
+from quorate.cli.options.batch_options import BatchOptions, RunSources
 from quorate.cli.options.bundle_options import RunResultOptions
 from quorate.cli.options.job_options import JobOptions
 from quorate.cli.options.modes import Mode
@@ -20,6 +20,7 @@ from quorate.cli.options.option_checks import (
     SCOPES,
     list_typed,
     note_ignored,
+    omit_table_layout,
     require_accepted,
     require_compatible,
     require_honoured,
@@ -47,10 +48,12 @@ def choose_run_mode(
 ) -> Choice:
     """Return the mode of `quorate run`. Raise a UserError for an option that it does not honour."""
     typed = list_typed(options, results, key=key)
+    if results.each_row and not results.save:  # a saved command cannot store those options
+        typed = omit_table_layout(typed)
     if key:  # its conflict with --fetch holds in every mode, so it should not wait for the network
         require_compatible(typed)
     is_chain = options.checkpoint_exit_code is not None
-    is_each = bool(results.each) and ((is_chain and here) or _is_job_for_each(words, options))
+    is_each = bool(results.each or results.each_row) and ((is_chain and here) or _is_job_for_each(words, options))
     if not is_each and (mode := _find_project_mode(words, options, results)):
         if here and results.on and mode is not Mode.AWAY:
             render.note_field("ignored", "--here: no effect with --on, which names the machine")
@@ -88,20 +91,30 @@ def choose_job_mode(words: Sequence[str], options: JobOptions, further: Mode, ty
 
 
 def require_batch_mode(
-    command: Mode, words: Sequence[str], options: JobOptions, batch: BatchOptions, **others: object
+    command: Mode, words: Sequence[str], options: JobOptions, batch: RunSources, **others: object
 ) -> None:
     """Raise a UserError for an option that a batch does not honour. It honours none of the command's `others`."""
+    sources = batch.list_given()
+    if not sources:
+        name = "force" if isinstance(batch, BatchOptions) and batch.force else "out"
+        fix = f"add --each PATTERN, --seeds RANGE or --each-row TABLE, or omit --{name}"
+        raise ContradictoryOptions(f"--{name} needs --each, --seeds or --each-row", field=name, fix=fix)
+    source, *rivals = sources
+    if batch.seeds is not None and options.seed is not None:
+        rivals.append("seed")
+    if rivals:
+        message = f"--{source} cannot be used with --{rivals[0]}"
+        raise ContradictoryOptions(message, field=source, fix="pass only one of them")
     if batch.each == "":
         raise InvalidField("the pattern is empty", field="each", fix="pass a pattern in quotes: 'data/*.csv'")
-    if batch.each is None:
-        name = "force" if batch.force else "out"
-        raise ContradictoryOptions(f"--{name} needs --each", field=name, fix=f"add --each PATTERN, or omit --{name}")
-    if words and _looks_expanded(batch.each, words[0]):
+    if batch.each and words and _looks_expanded(batch.each, words[0]):
         message = f"the shell seems to have expanded the pattern to {batch.each} and {words[0]}"
         raise InvalidField(message, field="each", fix="pass a pattern in quotes: 'data/*.csv'")
     for name in (name for name, value in others.items() if value):
-        raise ContradictoryOptions(f"--{name} cannot be used with a batch (--each)", field=name, fix=f"omit --{name}")
-    _check(Mode.EACH | command, list_typed(options))
+        message = f"--{name} cannot be used with a batch (--{source})"
+        raise ContradictoryOptions(message, field=name, fix=f"omit --{name}")
+    typed = list_typed(options)
+    _check(Mode.EACH | command, typed if batch.each_row is None else omit_table_layout(typed))
 
 
 def _looks_expanded(pattern: str, program: str) -> bool:
@@ -139,7 +152,7 @@ def _find_project_mode(words: Sequence[str], options: JobOptions, results: RunRe
         raise WrongUsage("the argument PROGRAM is missing", "run", fix=fix)
     if results.save:
         return Mode.SAVE
-    if is_named and not (results.bundle or results.is_detached or results.seeds or results.each):
+    if is_named and not (results.bundle or results.is_detached or results.seeds or results.each or results.each_row):
         return None
     if options.away and not words:
         return Mode.AWAY

@@ -18,7 +18,7 @@ from quorate.cli.options.converters import local_path, typed_path
 from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.options.job_options import JobOptions
 from quorate.cli.options.modes import Mode
-from quorate.cli.options.option_checks import list_typed, require_honoured
+from quorate.cli.options.option_checks import list_typed, omit_table_layout, require_honoured
 from quorate.cli.terminal import confirmation, render, standard_input
 from quorate.cli.terminal.publishing_notes import print_progress
 from quorate.client.wall_clock import now_ms
@@ -94,7 +94,8 @@ def run_in_project(
             _announce(saved, command, is_clock_only=not result_options.save, output=output)
 
     options = dataclasses.replace(_apply(options, used), arg=())
-    require_honoured(mode, list_typed(options))  # the saved options may conflict with each other, or with typed ones
+    applied = omit_table_layout(list_typed(options)) if used.each_row else list_typed(options)
+    require_honoured(mode, applied)  # the saved options may conflict with each other, or with typed ones
     if is_saved and options.input is None and options.array is None:
         _warn_of_unread_input()
         options = dataclasses.replace(options, input=Path(os.devnull))

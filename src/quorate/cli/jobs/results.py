@@ -35,6 +35,8 @@ class LaterResultOptions(ResultOptions):
     """The options of `quorate result`. A command that starts a job has --skip-missing among the job's options."""
 
     skip_missing: Annotated[bool, Parameter(help=SKIP_HELP)] = False
+    partial: bool = False
+    """For a chain that has not ended: save its last agreed state in unfinished-ID/ or in --out. The chain goes on."""
 
 
 @Parameter(name="*")
@@ -111,17 +113,18 @@ def result(
             from quorate.cli.jobs.chain_results import show_result
 
             if sealed or decrypt or privacy or result_options.skip_missing:
-                message = "the result of a chain takes no other options than --out, --exit-code and --json"
+                message = "the result of a chain takes no other options than --out, --partial, --exit-code and --json"
                 raise errors.ContradictoryOptions(message, field="job", fix="omit that option")
-            return show_result(
-                batch, destination(result_options.out)._replace(exit_code=result_options.exit_code), output
-            )
+            where = destination(result_options.out)._replace(exit_code=result_options.exit_code)
+            return show_result(batch, where, output, accepts_partial=result_options.partial)
         if sealed or decrypt or privacy or result_options != LATER_AS_USUAL:
             message = (
                 "a batch saves its results where quorate submit was told to, and takes no other option than --json"
             )
             raise errors.ContradictoryOptions(message, field="job", fix="omit that option")
         return batch_commands.show_result(batch, is_json=output.json)
+    if result_options.partial:
+        raise errors.ContradictoryOptions("--partial needs a chain", field="partial", fix="pass the id of a chain")
     if sealed and (decrypt or result_options != LATER_AS_USUAL):
         message = "--sealed cannot be used with --out, --exit-code, --skip-missing or --decrypt"
         raise errors.ContradictoryOptions(message, field="sealed", fix="omit --sealed")
@@ -133,6 +136,8 @@ def result(
         view = await job_named(client, job, privacy)
         if sealed:
             return await _print_sealed(view, output)
+        if job is None:
+            _note_owning_batch(view.job)
         origin = client.origin_of(view.job)
         if origin and origin.is_project and result_options.out is None:
             message = "the job ran a project, whose later runs would take files from this command for inputs"
@@ -140,6 +145,14 @@ def result(
         return await write_result(client, view, where, output)
 
     return with_sender(job, work)
+
+
+def _note_owning_batch(job: str) -> None:
+    """Say so if the newest job is only one run of a batch, which the user probably meant."""
+    from quorate.client.batches.records import list_batches  # slow import
+
+    if batch := next((batch for batch in list_batches() if batch.select_jobs([job])), None):
+        render.note_field("note", f"your newest job is one run of a batch; for all, run quorate result {batch.id}")
 
 
 async def _print_sealed(view: JobView, output: OutputOptions) -> int:

@@ -15,7 +15,7 @@ from quorate.cli.jobs.quote import print_quote_of
 from quorate.cli.jobs.result_output import Destination, destination
 from quorate.cli.jobs.run_summary import holding_notes
 from quorate.cli.jobs.submission import reporting_cost, run_as_job, submitted, with_chosen_sender
-from quorate.cli.options.batch_options import BATCHES, BatchOptions
+from quorate.cli.options.batch_options import BatchOptions, RunSources
 from quorate.cli.options.bundle_options import RunResultOptions
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import (
@@ -60,6 +60,7 @@ Key = Annotated[str, Parameter(group=CLOCKS, help=KEY_HELP)]
 NO_OPTIONS = JobOptions()
 AS_USUAL = RunResultOptions()
 NO_BATCH = BatchOptions()
+NO_SOURCE = RunSources()
 REFUSALS = (
     *FILES,
     *REQUEST_ERRORS,
@@ -105,7 +106,8 @@ RUN_PAGE = epilogue(
 )
 SUBMIT_PAGE = epilogue(
     "quorate submit sales.py --file sales.csv\nquorate status --watch\nquorate result\n"
-    "quorate submit --each 'sets/*.csv' --hours 2 fit.py\n"
+    "quorate submit --each 'sets/*.csv' --hours 2 fit.py\nquorate submit --seeds 1-2000 simulate.py\n"
+    "quorate submit --each-row samples.csv --container bwa.tar -- sh align.sh {reads} {mates}\n"
     "quorate submit --checkpoint-exit-code 85 --budget 900000000 --container gromacs.tar -- sh segment.sh",
     *REFUSALS,
     errors.IdempotencyConflict,
@@ -285,8 +287,8 @@ def submit(
 
         require_batch_mode(Mode.SUBMIT, words, options, batch_options, here=here, key=key)
         return submit_batch(words, options, batch_options, output).report(output)
-    if "--each" in words:
-        render.note("--each goes to your program here; for a batch, put it before the program's name")
+    if late := next((word for word in words if word in ("--each", "--each-row")), None):
+        render.note(f"{late} goes to your program here; for a batch, put it before the program's name")
     # A job on the user's own node is stored, unlike a local run, so --key is allowed with --here.
     typed = list_typed(options, key="" if here and not is_chain else key)
     mode, runner = choose_job_mode(words, options, Mode.SUBMIT | Mode.HERE if here else Mode.SUBMIT, typed)
@@ -336,7 +338,7 @@ def _job_as_data(job: str, draft: Draft) -> dict[str, Any]:
 def quote(
     *words: ProgramWords,
     options: JobOptions = NO_OPTIONS,
-    each: Annotated[str | None, Parameter(group=BATCHES)] = None,
+    sources: RunSources = NO_SOURCE,
     colluders: str = "20%",
     details: bool = False,
     output: OutputOptions = PLAIN,
@@ -345,8 +347,6 @@ def quote(
 
     Parameters
     ----------
-    each
-        Quote the batch that submit --each would start for this pattern. Put it before PROGRAM.
     colluders
         The share of providers that you assume to collude against you, such as 20% or 0.2.
     details
@@ -354,11 +354,11 @@ def quote(
     """
     from quorate.cli.jobs.mode_choice import choose_job_mode, require_batch_mode
 
-    if each is not None:
+    if sources != NO_SOURCE:
         from quorate.cli.jobs.batch_submission import quote_batch
 
-        require_batch_mode(Mode.QUOTE, words, options, BatchOptions(each=each), details=details)
-        return quote_batch(words, options, each, per_mille(colluders), output)
+        require_batch_mode(Mode.QUOTE, words, options, sources, details=details)
+        return quote_batch(words, options, sources, per_mille(colluders), output)
     mode, runner = choose_job_mode(words, options, Mode.QUOTE, list_typed(options))
     if runner:
         return runner.quote(options, words, colluders, details, output)

@@ -78,10 +78,13 @@ def split_arguments(given: list[str]) -> list[str]:
         return given
     subcommand = given[at]
     known = _options_of(subcommand)
-    if not re.search("--privacy[= ]shares", " ".join(given)):
-        known = {name: takes_value for name, takes_value in known.items() if name not in _ONLY_ON_SHARES}
+    not_ours = () if re.search("--privacy[= ]shares", " ".join(given)) else _ONLY_ON_SHARES
+    own = {name: takes_value for name, takes_value in known.items() if name not in not_ours}
+    head = itertools.takewhile(lambda item: item.option, _items(given[at + 1 :], known))
+    if not any(item.option == "--each-row" for item in head):  # its table needs those options before the program
+        known = own
     _refuse_expanded_pattern(given[at + 1 :], known, subcommand)
-    known_later = {name: takes_value for name, takes_value in known.items() if not _is_late(name, subcommand)}
+    known_later = {name: takes_value for name, takes_value in own.items() if not _is_late(name, subcommand)}
     if not (command := _command(given, at + 1, known, known_later)):
         return given
     program = " ".join(command.program[-2:]) if command.program[-2:-1] == ["-m"] else command.program[-1]

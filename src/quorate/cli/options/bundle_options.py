@@ -8,6 +8,7 @@ from cyclopts import Group, Parameter
 
 from quorate.cli.options.job_options import ResultOptions
 from quorate.cli.options.modes import NATIVE_PROJECTS, Mode, Scope
+from quorate.model.runs.step_array import StepArray
 
 PUBLISHING = Group("Publishing", sort_key=1.5)
 HOSTS = Group("Servers, clusters and arrays", sort_key=1.6)
@@ -60,6 +61,9 @@ class RunResultOptions(ResultOptions):
     """Run the program once for each file that this quoted pattern matches, with the file for {} or as its last
     argument. Results go to elements/. Modules and containers go to providers, and scripts only with --away. The same
     command later runs only what is missing. Put it before PROGRAM."""
+    each_row: Annotated[str, Parameter(group=HOSTS), replace(FOR_MANY, excludes=("each", "seeds"))] = ""
+    """Like --each, but run the program once for each row of this table. A cell replaces {COLUMN} in the arguments, and
+    {{ is a plain brace. Each run gets the files that its row names. Put it before PROGRAM."""
 
     @property
     def is_detached(self) -> bool:
@@ -74,6 +78,8 @@ class HostedResultOptions(RunResultOptions):
     lasting: tuple[str, ...] = ()
     """The paths that the project withholds from all its bundles, besides its `private_outputs`."""
     private_outputs: tuple[str, ...] = ()  # the outputs that the project keeps out of its bundles
+    rows: StepArray | None = None
+    """The runs of --each-row. The host may lack the packages that read a table."""
     saved: list[Path] = field(default_factory=list)
     """The run appends the paths of the results that it saves."""
 

@@ -33,7 +33,7 @@ from quorate.verify.methods import DEFAULT_FOR_ONE, DEFAULT_FOR_SEVERAL, DEFAULT
 
 WHAT = Group("Program, inputs and outputs", sort_key=1)
 CHECKED = Group("Privacy and proof", sort_key=2)
-TABLES = Group("Tables for secret shares", sort_key=2.5)
+TABLES = Group("Tables, for secret shares and --each-row", sort_key=2.5)
 SPLIT = Group("For --privacy split", sort_key=2.7)
 LIMITS = Group("Limits", sort_key=3)
 NEEDS = Group("Machine requirements: matched against offers, not enforced", sort_key=4)
@@ -62,6 +62,7 @@ def _is_ordinary_tier(name: str) -> bool:
 
 # The scopes that several options share, or that are too long for an annotation.
 ON_SHARES = Scope(SHARES | ANY_COMMAND, needs="--privacy shares")
+FOR_LAYOUT = replace(ON_SHARES, is_for_rows=True)
 ON_SPLIT = Scope(SPLITS | ANY_COMMAND, needs="--privacy split")
 FOR_PROGRAMS = Scope(SCRIPTS, fixes={Mode.MODEL | SHARES: "omit {option}, and pass each input with --file"})
 FOR_SCRIPTS = Scope(SCRIPTS, invalid=Mode.CONTRACT | SPLITS | SHARES)
@@ -86,6 +87,7 @@ FOR_CHAINS = replace(
     excludes=("array", "anonymous", "buy", "resume", "key"),
     reasons={"key": "the same command continues a chain"},
 )
+FOR_KEPT_FOLDERS = replace(FOR_NAMED_VOTES, requires="checkpoint_exit_code")
 FOR_MODULES = Scope(PROGRAMS, deferred=PROJECTS | SPLITS)
 FOR_PROFILE = Scope(PROGRAMS | PROJECTS | SPLITS, excludes=("container",))
 FOR_CORES = Scope(SCRIPTS, only={Mode.CONTRACT | SPLITS: lambda count: count == 1}, excludes=("cpu_cores",))
@@ -138,16 +140,16 @@ class TableFileOptions:
 
     decimal: Annotated[str, Parameter(group=TABLES), ON_SHARES] = ""
     """The decimal mark, a point or a comma (default: detected for each column)."""
-    separator: Annotated[str, Parameter(group=TABLES), ON_SHARES] = ""
+    separator: Annotated[str, Parameter(group=TABLES), FOR_LAYOUT] = ""
     """The separator between cells: one character, tab or space (default: detected)."""
-    quotes: Annotated[str, Parameter(group=TABLES), ON_SHARES] = ""
+    quotes: Annotated[str, Parameter(group=TABLES), FOR_LAYOUT] = ""
     """How to parse double quotes. enclose: they surround a cell. text: they are ordinary characters."""
-    header_row: Annotated[int | None, Parameter(group=TABLES), ON_SHARES] = None
+    header_row: Annotated[int | None, Parameter(group=TABLES), FOR_LAYOUT] = None
     """The number of the row with the column names, from 1. With 0 there is no such row, and the columns are named 1, 2
     and so on."""
-    encoding: Annotated[str, Parameter(group=TABLES), ON_SHARES] = ""
+    encoding: Annotated[str, Parameter(group=TABLES), FOR_LAYOUT] = ""
     """The text encoding of the table, such as cp1250 or shift-jis (default: detected)."""
-    sheet: Annotated[str, Parameter(group=TABLES), ON_SHARES] = ""
+    sheet: Annotated[str, Parameter(group=TABLES), FOR_LAYOUT] = ""
     """The sheet of a workbook to read, by name or by number from 1."""
     missing: Annotated[str, Parameter(group=TABLES), ON_SHARES] = ""
     """How to treat empty cells in a used column. drop: skip those rows. drop-text: also skip rows with text in place of
@@ -155,10 +157,10 @@ class TableFileOptions:
     totals: Annotated[str, Parameter(group=TABLES), ON_SHARES] = ""
     """keep or drop the rows that are sums of other rows (default: an obvious one is dropped, and a doubtful one is an
     error)."""
-    rows: Annotated[tuple[str, ...], Parameter(group=TABLES), ON_SHARES] = ()
+    rows: Annotated[tuple[str, ...], Parameter(group=TABLES), FOR_LAYOUT] = ()
     """The rows that are data, numbered as in a spreadsheet, such as 2-40,45 or 5- (Parquet counts from 0). They are not
     searched for totals. Repeatable."""
-    skip_rows: Annotated[tuple[str, ...], Parameter(group=TABLES), ON_SHARES] = ()
+    skip_rows: Annotated[tuple[str, ...], Parameter(group=TABLES), FOR_LAYOUT] = ()
     """The rows to leave out, written like --rows. Repeatable."""
     where: Annotated[tuple[str, ...], Parameter(group=TABLES), ON_SHARES] = ()
     """Use only the rows with COLUMN=VALUE, or with COLUMN!=VALUE. Several = for one column are alternatives.
@@ -167,7 +169,7 @@ class TableFileOptions:
     """ignore: read a number without the footnote mark after it, as in 7386(4) or 12 p."""
     hidden: Annotated[str, Parameter(group=TABLES), ON_SHARES] = ""
     """keep (default) or drop the rows that a workbook hides."""
-    uneven: Annotated[str, Parameter(group=TABLES), ON_SHARES] = ""
+    uneven: Annotated[str, Parameter(group=TABLES), FOR_LAYOUT] = ""
     """keep: read rows with more or fewer cells than the header, starting from the left."""
 
 
@@ -337,6 +339,9 @@ class JobOptions(TableOptions):
     """If the program exits with this code, such as 85, start it again with the files that it has left. The limits are
     then for each such segment, and --budget is for all. The same command continues after an interruption. Put it before
     PROGRAM."""
+    keep_dir: Annotated[tuple[str, ...], Parameter(group=LIMITS), FOR_KEPT_FOLDERS] = ()
+    """For a container with --checkpoint-exit-code: also pass tmp/ or resume/ of the working directory to the next
+    segment. Repeatable; put it before PROGRAM."""
     array_seconds: Annotated[float | None, Parameter(group=LIMITS), FOR_ARRAY_TIME] = None
     """The time limit for all runs of an array together, in seconds (default: the limit of one run, or the sum of their
     limits up to 600 if that is more)."""
@@ -374,8 +379,8 @@ class JobOptions(TableOptions):
     prove_seconds: Annotated[float | None, Parameter(group=CLOCKS), FOR_PROVING] = None
     """With --proof stark: the timeout for proving, in seconds (default: 300)."""
     budget: Annotated[int | None, Parameter(group=CLOCKS), FOR_NETWORKS] = None
-    """The maximum to reserve for the job, in micro-credits (default: 100,000,000). With --each, a budget that you name
-    is for all files together."""
+    """The maximum to reserve for the job, in micro-credits (default: 100,000,000). For many runs, a budget that you
+    name is for all of them together."""
 
     buy: Annotated[Literal["now", Way] | None, Parameter(group=BUYING), FOR_WAY] = None
     """How to buy the job. now (the default): at the listed prices. negotiate: offer a --price. auction: the lowest

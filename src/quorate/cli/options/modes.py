@@ -120,6 +120,7 @@ class Scope:
         excludes: The options that cannot be used together with this one.
         reasons: For some of those options, why that is so.
         requires: An option without which this one has no meaning.
+        is_for_rows: Whether it also says how the table of --each-row is read, whatever the mode.
     """
 
     modes: Mode
@@ -134,3 +135,4 @@ class Scope:
     excludes: tuple[str, ...] = ()
     reasons: Mapping[str, str] = field(default_factory=dict)
     requires: str = ""
+    is_for_rows: bool = False

@@ -38,6 +38,11 @@ def list_typed(*groups: JobOptions | RunResultOptions, key: str = "") -> dict[st
     return {name: str(value) if isinstance(value, Path) else value for name, value in typed.items()}
 
 
+def omit_table_layout(typed: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the options of a command with --each-row, without those that only say how its table is read."""
+    return {name: value for name, value in typed.items() if not SCOPES[name].is_for_rows}
+
+
 def list_honoured(mode: Mode) -> list[str]:
     """Return the options that the mode honours, as they are typed. HERE alone means a plain job run with --here."""
     modes = mode | Mode.JOB if mode is Mode.HERE else mode

@@ -329,7 +329,9 @@ def _verify_folder(asked: VerifyRequest) -> int:
 
     given = [*asked.demands.given(), *(name for name, it in vars(asked.evidence).items() if it)]
     refuse_options(given, "this option applies only to a single file, not to a directory of receipts")
-    checked = {path.name: _receipt_report(replace(asked, file=path)) for path in sorted(asked.file.glob("*.json"))}
+    # Snakemake's receipts are in a subdirectory for each rule. Beside receipts, subdirectories may hold other JSON.
+    paths = sorted(asked.file.glob("*.json")) or sorted(asked.file.rglob("*.json"))
+    checked = {str(path.relative_to(asked.file)): _receipt_report(replace(asked, file=path)) for path in paths}
     if not checked:
         message = f"the directory {asked.file} contains no .json file"
         fix = "write a receipt there with quorate receipt JOB"

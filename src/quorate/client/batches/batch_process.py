@@ -17,6 +17,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from typing import IO
 
+from quorate.client.batches.login_sessions import move_out_of_login
 from quorate.client.batches.records import ENVIRONMENT_FILE, UNDER_WAY, Batch, BatchProgress, BatchRun, StoredError
 from quorate.client.blocking import connect
 from quorate.client.keys.keyring import keyring_of
@@ -80,7 +81,7 @@ def start_feeder(batch: Batch, lock: IO[bytes]) -> subprocess.Popen[bytes]:
     command = [sys.executable, "-P", "-m", "quorate.cli.jobs.batch_feeder", str(batch.folder), str(lock.fileno())]
     with (batch.folder / LOG_FILE).open("ab") as log:
         return subprocess.Popen(
-            command,
+            move_out_of_login(command, batch.id),
             stdin=subprocess.DEVNULL,
             stdout=log,
             stderr=log,

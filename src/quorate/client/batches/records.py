@@ -19,6 +19,7 @@ import msgspec
 
 from quorate import errors
 from quorate.api.error_codes import error_named, problem_of
+from quorate.client.batches.sweeps import Sweep
 from quorate.client.formatting.units import age, plural
 from quorate.client.keys.keyring import keyring_of
 from quorate.client.records.draft_origin import PulledImage
@@ -64,6 +65,10 @@ class BatchKind(Enum):
 
     FILES = auto()
     """One run for each file that a pattern matches."""
+    SEEDS = auto()
+    """One run for each seed of a range."""
+    ROWS = auto()
+    """One run for each row of a table."""
     CALLS = auto()
     """The calls of a function in a detached map. The batch's own directory has their results."""
     CHAIN = auto()
@@ -105,13 +110,20 @@ class BatchOrder(msgspec.Struct, frozen=True, kw_only=True):
     image: PulledImage | None = None
     """The image from a registry with which the batch began. Its tag may have changed since."""
     checkpoint_exit_code: int = 0
+    seeds: str = ""
+    table: str = ""
+    """The values of --seeds and --each-row. The runs that they gave are stored as a `Sweep`."""
 
     @property
     def kind(self) -> BatchKind:
         """The kind of the batch. Released orders do not store it, so it follows from the field that names the runs."""
-        if self.function:
-            return BatchKind.CALLS
-        return BatchKind.FILES if self.pattern else BatchKind.CHAIN
+        sources = {
+            BatchKind.FILES: self.pattern,
+            BatchKind.SEEDS: self.seeds,
+            BatchKind.ROWS: self.table,
+            BatchKind.CALLS: self.function,
+        }
+        return next((kind for kind, source in sources.items() if source), BatchKind.CHAIN)
 
 
 class StoredError(msgspec.Struct, frozen=True):
@@ -132,7 +144,7 @@ class StoredError(msgspec.Struct, frozen=True):
 
 
 class BatchRun(NamedTuple):
-    """The run of one file. `digest` covers the file, the program and the options.
+    """One run, whose name is `file` even if it is a seed or a row. `digest` covers its inputs, program and options.
 
     `key` is the idempotency key of its latest job, in which it is the run number `element`. An empty key means that it
     needs a new job. `redraws` counts the earlier jobs that lost their providers.
@@ -263,7 +275,7 @@ class Batch:
         with self.transaction() as database:
             return _has_table(database, "facts") and bool(database.execute("SELECT 1 FROM facts").fetchone())
 
-    def begin(self, order: BatchOrder, runs: Sequence[BatchRun]) -> None:
+    def begin(self, order: BatchOrder, runs: Sequence[BatchRun], sweep: Sweep | None = None) -> None:
         """Store the order and its runs in place of any earlier ones. Earlier payments still count."""
         activity = Activity("starting", now_ms(), sum(run.state in ("done", "failed") for run in runs))
         with self.transaction() as database:
@@ -271,6 +283,8 @@ class Batch:
             database.execute("DELETE FROM runs")
             database.executemany("INSERT INTO runs VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)", runs)
             facts = [("order", msgspec.json.encode(order)), ("activity", msgspec.json.encode(activity))]
+            if sweep:
+                facts.append(("sweep", msgspec.json.encode(sweep)))
             database.executemany("REPLACE INTO facts VALUES (?, ?)", facts)
 
     def _read_fact(self, name: str, kind: type[_Fact]) -> _Fact:
@@ -283,6 +297,10 @@ class Batch:
 
     def read_order(self) -> BatchOrder:
         return self._read_fact("order", BatchOrder)
+
+    def read_sweep(self) -> Sweep:
+        """Return the seeds or the rows, in the order of the runs. Only batches of those kinds have them."""
+        return self._read_fact("sweep", Sweep)
 
     def read_activity(self) -> Activity:
         return self._read_fact("activity", Activity)

@@ -12,7 +12,9 @@ from typing import IO, Literal, NamedTuple
 import msgspec
 
 from quorate.client.batches import batch_process
+from quorate.client.batches.login_sessions import describe_logout
 from quorate.client.batches.records import ID_CHARACTERS, UNFINISHED, Batch, BatchOrder, BatchRun, open_batch
+from quorate.client.batches.sweeps import Sweep
 from quorate.client.batches.terms import compute_batch_most_micro
 from quorate.errors import WorldError
 
@@ -24,6 +26,7 @@ class BatchRequest(ABC):
     home: Path | None = None
     variables: Sequence[str] = ()
     """The names of the environment variables whose values the user has passed to the program."""
+    sweep: Sweep | None = None
 
     @abstractmethod
     def require_same(self, batch: Batch) -> None:
@@ -43,10 +46,14 @@ class BatchRequest(ABC):
 
 
 class Launch(NamedTuple):
-    """A batch, and whether a request has `started` it, or has found it `running` or `ended`."""
+    """A batch, and whether a request has `started` it, or has found it `running` or `ended`.
+
+    `logout_note` says what to do if a logout would pause the batch that was started.
+    """
 
     batch: Batch
     outcome: Literal["started", "running", "ended"]
+    logout_note: str = ""
 
 
 def launch_batch(request: BatchRequest) -> Launch:
@@ -59,10 +66,10 @@ def launch_batch(request: BatchRequest) -> Launch:
         runs = request.plan(batch)
         if runs is None:
             return Launch(batch, "ended")
-        feeder = start_batch(batch, lock, request.store(batch, runs), runs, request.variables)
+        feeder = start_batch(batch, lock, request.store(batch, runs), runs, request.variables, request.sweep)
         request.report_start(batch, runs)
     batch_process.await_start(batch, feeder)
-    return Launch(batch, "started")
+    return Launch(batch, "started", describe_logout(feeder.pid, batch.id) if feeder.poll() is None else "")
 
 
 @contextlib.contextmanager
@@ -83,7 +90,12 @@ def claim_batch(batch: Batch, digest: str) -> Iterator[IO[bytes] | None]:
 
 
 def start_batch(
-    batch: Batch, lock: IO[bytes], order: BatchOrder, runs: Sequence[BatchRun], variables: Sequence[str] = ()
+    batch: Batch,
+    lock: IO[bytes],
+    order: BatchOrder,
+    runs: Sequence[BatchRun],
+    variables: Sequence[str] = (),
+    sweep: Sweep | None = None,
 ) -> subprocess.Popen[bytes]:
     """Store the batch and start its feeder. Without a budget, this sets the order's highest price."""
     unfinished = [run for run in runs if run.state in UNFINISHED]
@@ -100,6 +112,6 @@ def start_batch(
         more_micro = compute_batch_most_micro(len(unfinished), order.run_most_micro, are_chains=are_chains)
         order = msgspec.structs.replace(order, most_micro=paid_micro + more_micro)
     batch_process.store_environment(batch, variables)
-    batch.begin(order, runs)
+    batch.begin(order, runs, sweep)
     (batch.folder / batch_process.CANCEL_FILE).unlink(missing_ok=True)
     return batch_process.start_feeder(batch, lock)

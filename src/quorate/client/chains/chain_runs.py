@@ -20,8 +20,8 @@ from quorate.client.blocking import Quorate
 from quorate.client.chains import rules
 from quorate.client.chains.store import TERMS, Chain, SegmentRow, create_tables, list_chains
 from quorate.client.draft import Draft
-from quorate.client.drafting.segment_drafts import draft_next_segment, require_voted_input
-from quorate.client.each.file_drafts import EachFile, FileDrafts, describe_files
+from quorate.client.drafting.segment_drafts import draft_next_segment, fit_to_protocol, require_voted_input
+from quorate.client.each.file_drafts import EachRun, FileDrafts, describe_stored_runs
 from quorate.client.each.file_results import Ending
 from quorate.client.each.run_work import OpenedRuns, RunResults, RunWork, StartedRuns, UndeliveredResultError
 from quorate.client.formatting.units import short
@@ -100,6 +100,7 @@ def require_same_terms(batch: Batch, draft: Draft, runs: Sequence[str], packages
 
 def begin_chain(compute: Quorate, chain: Chain, fitted: Draft, packages: str) -> None:
     """Upload the large inputs of segment 1, and store its draft. The chain then no longer needs the user's files."""
+    fitted = fit_to_protocol(fitted, compute.node_state().protocol)
     chain.begin(compute.hold_inputs(fitted, chain.data_prefix + INPUTS), packages)
 
 
@@ -160,6 +161,8 @@ def _hold_state(compute: Quorate, view: JobView, name: str, element: Element) ->
 class ChainDrafts:
     """Drafts the next segments of a batch's runs. `redraft` reads the user's files, for a chain that has not begun."""
 
+    may_share_jobs = False
+
     def __init__(self, batch: Batch, redraft: Callable[[], FileDrafts]) -> None:
         order = batch.read_order()
         runs = batch.list_runs()
@@ -167,18 +170,18 @@ class ChainDrafts:
         self.template = Chain(batch, TERMS).read_draft()
         self.identity = self.template.program.digest
         self.names = [run.digest for run in runs]
-        self.files: Sequence[EachFile] = describe_files([run.file for run in runs]) if order.kind.saves_elements else []
+        self.runs: Sequence[EachRun] = describe_stored_runs(batch) if order.kind.saves_elements else []
         self.settings = order.settings
         self.packages: dict[int, str] = {}
         self.skips_missing = rules.skips_missing(self.template)
         self.redraft = redraft
 
     def measure(self, place: int) -> int:
-        return self.files[place].local.size_bytes if self.files else 0
+        return self.runs[place].size_bytes if self.runs else 0
 
     def draft(self, places: Sequence[int]) -> Draft:
         draft = self.chains[places[0]].draft_next(self.template)
-        return draft if self.files else dataclasses.replace(draft, name=self.template.name)
+        return draft if self.runs else dataclasses.replace(draft, name=self.template.name)
 
 
 class ChainWork(RunWork):
@@ -190,7 +193,6 @@ class ChainWork(RunWork):
         super().__init__(drafts, results)
         self._batch = batch
         self._order = batch.read_order()
-        self._allows_arrays = False
 
     def select_waiting(self, parts: list[Part]) -> list[Part]:
         """Put the chains that have begun first, so that none waits behind a run whose file the user has changed."""
@@ -204,7 +206,7 @@ class ChainWork(RunWork):
         """End the runs whose chains have succeeded, but whose last jobs the node no longer knows."""
         message = "the saved files of its chain were changed or moved, and the node no longer has them"
         fix = "put them back, or pass --force to run and pay for all chains again"
-        error = errors.ResultGone(message, field="each", fix=fix) if self.drafts.files else None
+        error = errors.ResultGone(message, field="each", fix=fix) if self.drafts.runs else None
         for place in places:
             latest = self.drafts.chains[place].find_latest()
             assert latest is not None
@@ -217,7 +219,7 @@ class ChainWork(RunWork):
 
     def draft(self, compute: Quorate, places: Sequence[int]) -> Draft:
         chain = self.drafts.chains[places[0]]
-        if self.drafts.files and not chain.exists():
+        if self.drafts.runs and not chain.exists():
             drafts = self.drafts.redraft()
             first = rules.start_chain(drafts.draft(places), self._order.checkpoint_exit_code)
             fitted = compute.fit(with_proof(first, self._order.proof))
@@ -287,7 +289,7 @@ class ChainWork(RunWork):
                 message, field="link", fix="run the same command again, which repeats the segment"
             )
         output = decode(result.canonical(), Output)
-        state = rules.digest_state(element)
+        state = rules.digest_state(element, output)
         number = draft.segment
         if not element.ok:
             rules.require_progress(chain, state, output)
@@ -304,7 +306,7 @@ class ChainWork(RunWork):
             chain.add_notes(rules.list_date_notes(draft, following))
             draft = following
         row = SegmentRow(number, view.job, view.agreed, view.elapsed_ms, view.ended_ms, state, has_large, element.ok)
-        is_saved_now = element.ok and bool(self.drafts.files)
+        is_saved_now = element.ok and bool(self.drafts.runs)
         printed = rules.build_segment_output(element, log, output)
         chain.add(row, printed, compute.receipt(result.job), draft, None if is_saved_now else output)
         return True

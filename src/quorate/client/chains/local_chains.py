@@ -119,7 +119,7 @@ def _with_current_inputs(chain: Chain, draft: Draft, terms: Draft) -> Draft:
 def _add_segment(chain: Chain, draft: Draft, ran: RanHere, elapsed_ms: int) -> None:
     assert ran.output is not None
     (element,) = ran.elements
-    state = rules.digest_state(element)
+    state = rules.digest_state(element, ran.output)
     rules.require_progress(chain, state, ran.output)
     folder = chain.folder / str(draft.segment)
     large = _store_large_files(element, folder)
@@ -166,7 +166,7 @@ class LocalChainWork(RunWork):
         self._show_note = show
         self._is_forced = is_forced
         self._exit_code = exit_code
-        self._files = drafts.files
+        self._runs = drafts.runs
         self._packages = drafts.packages
         self._allows_arrays = False
         self._shown_causes: set[str] = set()
@@ -177,7 +177,7 @@ class LocalChainWork(RunWork):
     def _show_new_notes(self, chain: Chain, place: int) -> None:
         for cause, note in chain.batch.read_segment_notes().items():
             if cause not in self._shown_causes:
-                line = describe_first_remark(self._files[place].name, note)
+                line = describe_first_remark(self._runs[place].name, note)
                 self._shown_causes.add(cause)
                 self.noted.add(line)
                 self._show_note(line)

@@ -36,7 +36,7 @@ from quorate.model.runs.output import INCOMPLETE_REMARK, Output
 from quorate.model.runs.segments import can_be_state, list_folders_above
 from quorate.model.runs.trap import NO_MATCH, RunStatus
 from quorate.model.runs.vote_patterns import VotePatterns
-from quorate.model.runs.workspace import PACKAGES, RunInput
+from quorate.model.runs.workspace import PACKAGES, RunInput, Symlinks
 from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import Digest
 from quorate.verify.methods import method_of
@@ -44,7 +44,7 @@ from quorate.verify.methods import method_of
 FIELD = "checkpoint-exit-code"
 COUNT_STEPS = (
     "checkpoints by wall time cannot be voted on, because each provider stops at another step; stop after a counted "
-    "number of steps, as docs/guides/jobs/long-work.md shows"
+    "number of steps, as docs/guides/jobs/long-runs.md shows"
 )
 FUEL_FIRST = (
     "WebAssembly returns its files when its fuel runs out, but not at its time limit; so without --fuel, a segment is "
@@ -53,7 +53,8 @@ FUEL_FIRST = (
 LESS_FUEL = "to get the files of a WebAssembly segment, pass a --fuel that runs out before its time does"
 LOST_STATE = (
     "what a segment does not return is missing in the next, so a program that resumes from it starts again and may "
-    "never end; if yours does, stop the chain, and save its state as regular files in the working directory"
+    "never end; if yours does, stop the chain; a container keeps tmp/ or resume/ with --keep-dir tmp or --keep-dir "
+    "resume, and from protocol 15 on a link is kept if it points to a file that is kept"
 )
 KEPT_PACKAGES = "a chain keeps the runtime and packages that it began with; --force begins again"
 CHANGEABLE_OPTIONS = frozenset(
@@ -62,6 +63,7 @@ CHANGEABLE_OPTIONS = frozenset(
         *("match_seconds", "transfer_seconds", "wait_seconds", "verify_seconds", "name"),
         # These only decide which files or which image are sent, and the digest covers those.
         *("send_needed", "container", "share_private_image"),
+        *("separator", "quotes", "header_row", "encoding", "sheet", "rows", "skip_rows", "uneven"),  # of --each-row
         "skip_missing",  # it may be added, but `require_same_skipping` refuses a command that drops it
     }
 )
@@ -74,9 +76,13 @@ class JoinedRun(NamedTuple):
     element: Element
     log: bytes
     removed: tuple[str, ...]
+    symlinks: Symlinks
 
     def list_notes(self) -> list[str]:
         notes = []
+        if self.symlinks:
+            links = some([f"{name_of(link.path)} -> {link.target}" for link in self.symlinks])
+            notes.append(f"these links have passed between the segments, but a result cannot have them: {links}")
         if self.removed:
             notes.append(f"the program removed {some(self.removed)}, in its jobs only; your own files are not deleted")
         if self.element.ok and self.element.unmatched:
@@ -183,12 +189,14 @@ def accept_removed_state(chain: Chain, element: Element, log: bytes) -> Element:
 
 def _find_alike(paths: Sequence[str]) -> list[str]:
     """Return the names of some files that could be versions of one checkpoint, or none. Apart from numbers, such files
-    have the same directory and the same extension. Without an extension, they begin with the same word."""
+    have the same directory and the same extension. Without an extension, or with that of plain text, they begin with
+    the same word."""
     groups = defaultdict(list)
     for path in paths:
         folder, name = posixpath.split(re.sub("[0-9]+", "0", path))
-        kind = posixpath.splitext(name)[1] or re.split(r"[\W_]", name.lstrip("."))[0]
-        groups[folder, kind].append(name_of(path))
+        extension = posixpath.splitext(name)[1]
+        word = re.split(r"[\W_]", name.lstrip("."))[0] if extension in ("", ".txt", ".csv", ".tsv", ".log") else ""
+        groups[folder, extension, word].append(name_of(path))
     return next((names for names in groups.values() if len(names) > 1), [])
 
 
@@ -210,7 +218,7 @@ def start_chain(draft: Draft, exit_code: int) -> Draft:
         message = f"--{FIELD} cannot be used with spot checks, because one wrong segment spoils all later ones"
         fix = "omit --proof spot and --one-in, so that providers vote on each segment, or pass --proof trust"
         raise errors.ContradictoryOptions(message, field=FIELD, fix=fix)
-    return draft_first_segment(draft, exit_code, secrets.token_bytes(KEY_BYTES))
+    return draft_first_segment(draft, exit_code, secrets.token_bytes(KEY_BYTES), keeps_symlinks=True)
 
 
 def read_record(chain: Chain, origin: Origin | None, element: Element, exit_code: int) -> tuple[RunRecord, Element]:
@@ -237,10 +245,11 @@ def _is_newer(source: str, origin: Origin) -> bool:
         return False
 
 
-def digest_state(element: Element) -> bytes:
-    """Return a digest of the files that pass to the next segment, or b"" if there are none."""
+def digest_state(element: Element, output: Output) -> bytes:
+    """Return a digest of the files and links that pass to the next segment, or b"" if there are none."""
     contents = sorted(list_contents(element.files).items())
     parts = [hash_content(content) + path.encode() for path, content in contents if can_be_state(path)]
+    parts += [msgspec.msgpack.encode(link) for link in output.symlinks]
     return digest("draft", *parts) if parts else b""
 
 
@@ -259,7 +268,7 @@ def require_progress(chain: Chain, state: bytes, output: Output) -> None:
 
 def build_segment_output(element: Element, log: bytes, output: Output) -> SegmentOutput:
     stdout = element.unchecked.output if element.unchecked else element.written
-    return SegmentOutput(stdout, log, element.record, tuple(filter(can_be_state, output.removed)))
+    return SegmentOutput(stdout, log, element.record, tuple(filter(can_be_state, output.removed)), output.symlinks)
 
 
 def join_segments(element: Element, outputs: Sequence[SegmentOutput]) -> JoinedRun:
@@ -272,7 +281,7 @@ def join_segments(element: Element, outputs: Sequence[SegmentOutput]) -> JoinedR
     else:
         element = dataclasses.replace(element, written=stdout)
     removed = {path for printed in outputs for path in printed.removed}.difference(element.files)
-    return JoinedRun(element, log, tuple(sorted(removed)))
+    return JoinedRun(element, log, tuple(sorted(removed)), outputs[-1].symlinks if outputs else ())
 
 
 def advise_on_timeout(error: errors.QuorateError, draft: Draft) -> None:

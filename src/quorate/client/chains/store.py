@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import dataclasses
 import shutil
+import sys
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
@@ -22,6 +23,7 @@ from quorate.client.results.array_elements import Element
 from quorate.model.outcome import Receipt
 from quorate.model.runs.output import Output
 from quorate.model.runs.segments import can_be_state
+from quorate.model.runs.workspace import Symlinks
 from quorate.model.serialization.codec import decode, encode
 
 SCHEMA = """
@@ -62,12 +64,14 @@ class SegmentRow(NamedTuple):
 
 
 class SegmentOutput(msgspec.Struct, frozen=True):
-    """What a segment has left besides its files: its streams, a script's record, and the inputs that it removed."""
+    """What a segment has left besides its files: its streams, a script's record, the inputs that it removed, and
+    its symbolic links."""
 
     stdout: bytes
     log: bytes
     record: bytes
     removed: tuple[str, ...]
+    symlinks: Symlinks = ()
 
 
 class Chain:
@@ -133,12 +137,17 @@ class Chain:
                 database.execute(f"DELETE FROM {table} WHERE run = ?", (self.run,))
         shutil.rmtree(self.folder, ignore_errors=True)
 
+    def list_latest(self, limit: int) -> list[SegmentRow]:
+        """Return the latest `limit` segments, oldest first."""
+        query = "SELECT * FROM segments WHERE run = ? ORDER BY number DESC LIMIT ?"
+        with self.batch.transaction() as database:
+            rows = database.execute(query, (self.run, min(limit, sys.maxsize))).fetchall()
+        return [SegmentRow(*row[1:]) for row in reversed(rows)]
+
     def find_latest(self, skip: int = 0) -> SegmentRow | None:
         """Return the latest segment, or the one that is `skip` places before it."""
-        query = "SELECT * FROM segments WHERE run = ? ORDER BY number DESC LIMIT 1 OFFSET ?"
-        with self.batch.transaction() as database:
-            row = database.execute(query, (self.run, skip)).fetchone()
-        return SegmentRow(*row[1:]) if row else None
+        rows = self.list_latest(skip + 1)
+        return rows[0] if len(rows) > skip else None
 
     def list_jobs(self) -> list[str]:
         with self.batch.transaction() as database:
@@ -182,9 +191,11 @@ class Chain:
         more_bytes = _measure_data(draft) - _measure_data(terms)
         return draft.with_longer_transfer(more_bytes // DATA_BYTES_PER_MS) if more_bytes > 0 else draft
 
-    def list_outputs(self) -> list[SegmentOutput]:
+    def list_outputs(self, after: int = 0) -> list[SegmentOutput]:
+        """Return what the segments have printed, without the first `after` of them."""
+        query = "SELECT printed FROM outputs WHERE run = ? AND number > ? ORDER BY number"
         with self.batch.transaction() as database:
-            rows = database.execute("SELECT printed FROM outputs WHERE run = ? ORDER BY number", (self.run,))
+            rows = database.execute(query, (self.run, after))
             return [msgspec.msgpack.decode(printed, type=SegmentOutput) for (printed,) in rows]
 
     def read_receipts(self) -> Iterator[Receipt]:

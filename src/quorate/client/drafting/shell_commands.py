@@ -11,6 +11,7 @@ import os
 import re
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Sequence
+from itertools import pairwise
 from pathlib import Path
 
 from quorate.files.file_formatting import quote_words, some
@@ -25,6 +26,7 @@ SHELLS = ("sh", "ash", "bash", "dash", "ksh", "zsh")
 OPTIONS_MAX = 6
 """If more options would be needed, the note suggests sending the whole directory."""
 _RUNS_TEXT = re.compile(r"-[a-zA-Z]*c[a-zA-Z]*")
+_INTERPRETER = re.compile(r"(python|pypy)[0-9.]*|R|Rscript|julia|node|perl|ruby")
 _SHEBANG = re.compile(rb"#![^\n]*[/ ](%s)\b" % "|".join(SHELLS).encode())
 _SUFFIX = re.compile(r"\.\w+")
 _CREATES = re.compile(r"(?:>|\s-o\s|\s--?out(?:put)?[\s=]) *([^\s;|&]+)|\bmkdir ([^\n;|&]+)")
@@ -86,6 +88,27 @@ def _find_companions(inputs: Collection[str], text: str) -> Iterator[str]:
             is_companion = path.stem in own or (path.stem in stems and path.suffix in mentioned)
             if is_companion and path.suffix not in created and path.is_file():
                 yield str(path)
+
+
+def find_inline_code(command: Sequence[str]) -> list[str]:
+    """Return the words that a shell or an interpreter in the command runs as code, as in `sh -c CODE`."""
+    code = []
+    for start, program in enumerate(map(os.path.basename, command)):
+        if program in SHELLS or _INTERPRETER.fullmatch(program):
+            letter = "c" if program in SHELLS or program.startswith("py") else "e"
+            code += _find_code_option(command[start + 1 :], letter)
+    return code
+
+
+def _find_code_option(arguments: Sequence[str], letter: str) -> list[str]:
+    """Return the first argument that is no option, if the option with this letter comes before it."""
+    is_code = False
+    for before, word in pairwise(["", *arguments]):
+        if word.startswith(("-", "+")):
+            is_code |= bool(re.fullmatch(f"-[a-zA-Z]*{letter}[a-zA-Z]*", word))
+        elif not re.fullmatch("[-+][a-z]*[oO]", before):  # `-o pipefail` has a value
+            return [word] if is_code else []
+    return []
 
 
 def _collect_shell_code(command: Sequence[str], workspace: Workspace) -> str:

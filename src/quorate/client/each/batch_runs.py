@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections import defaultdict
 from collections.abc import Callable, Mapping
 from dataclasses import replace
@@ -13,6 +14,7 @@ from quorate.client.batches.records import Batch, BatchKind, BatchRun, RunState,
 from quorate.client.blocking import Quorate
 from quorate.client.each.file_results import UNCHECKED_FOLDER, Ending
 from quorate.client.each.pacing import BatchPacing
+from quorate.client.each.results_index import write_batch_index
 from quorate.client.each.run_window import LACKING_FILES, RunWindow
 from quorate.client.each.run_work import RunWork, StartedRuns
 from quorate.client.functions.map_progress import MapProgress
@@ -49,6 +51,9 @@ def feed_batch(compute: Quorate, batch: Batch, work: RunWork, is_wanted: Callabl
         window.jobs.clear()  # a batch never reads this list, which would grow with its runs
         notes = tuple(sorted(work.noted)[:NOTES_MAX])
         batch.update_activity(waits_for=_describe_wait(window, pacing), notes=notes, holders=pacing.pool.holders)
+    if batch.read_order().kind.saves_elements:
+        with contextlib.suppress(errors.WorldError):  # `result` tries again, and reports the error
+            write_batch_index(batch)
     has_unfinished = bool(batch.list_runs(("waiting", "running"), limit=1))
     if window.stopped_by and (has_unfinished or isinstance(window.stopped_by, LACKING_FILES)):
         batch.update_activity(state="stopped", waits_for="", error=StoredError.of(window.stopped_by))

@@ -30,6 +30,8 @@ RAISE_BUDGET = "call spawn_map again with a higher budget=, or with more credits
 class StoredDrafts:
     """Drafts the jobs of a detached map from what was stored at its start."""
 
+    may_share_jobs = True
+
     def __init__(self, store: MapStore) -> None:
         self._store = store
         self._offsets = store.read_facts().offsets

@@ -1,17 +1,19 @@
-"""Finds the files of `--each`, and drafts their jobs from one draft of the program."""
+"""Finds the files of `--each`, and drafts the job of each file, seed or row from one draft of the program."""
 
 from __future__ import annotations
 
 import hashlib
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
-from functools import cached_property
+from functools import cache, cached_property
 from pathlib import Path
 from typing import NamedTuple
 
 import msgspec
 
+from quorate.client.batches.records import Batch, BatchKind
+from quorate.client.batches.sweeps import Sweep, fill_columns
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
 from quorate.client.results.array_elements import packed, with_workspace
@@ -19,6 +21,7 @@ from quorate.crypto.digests import digest
 from quorate.errors import InvalidField, TooLarge, UnreadableFile, UnsentFiles
 from quorate.execute.containers.task import split_off_image
 from quorate.execute.kinds import is_v3_container, kind_of
+from quorate.execute.native.array_elements import SEED_VARIABLE
 from quorate.execute.own_files import OWN_FILES
 from quorate.execute.starter_packing import STARTER
 from quorate.model.job import INPUT_BYTES_MAX
@@ -39,15 +42,40 @@ HEADER_BYTES = 64 * KIB
 """The bytes that a job's input reserves for the file's name, which may occur several times in the arguments."""
 
 
-class EachFile(NamedTuple):
-    """A file that the pattern matches. `name` is its relative path, and `folder` is the directory for its results."""
+class OwnFile(NamedTuple):
+    """A file that only some runs get. `name` is its relative path on this machine."""
 
     name: str
-    folder: str
     local: LocalFile
 
 
-def find_files(pattern: str, results: Path) -> list[EachFile]:
+class EachRun(NamedTuple):
+    """The run of one file, seed or row. `folder` is the directory for its results. A row has its `cells` by column."""
+
+    name: str
+    folder: str
+    files: tuple[OwnFile, ...]
+    seed: int | None = None
+    cells: Mapping[str, str] | None = None
+
+    @property
+    def is_of_sweep(self) -> bool:
+        return self.seed is not None or self.cells is not None
+
+    @property
+    def size_bytes(self) -> int:
+        return sum(file.local.size_bytes for file in self.files)
+
+    def fill(self, words: Sequence[str]) -> list[str]:
+        """Return the arguments with their placeholders replaced."""
+        if self.cells is not None:
+            return fill_columns(words, self.cells)
+        if self.seed is not None:
+            return [word.replace(PLACEHOLDER, str(self.seed)) for word in words]
+        return _fill_path(words, self.files[0].local.path)
+
+
+def find_files(pattern: str, results: Path) -> list[EachRun]:
     """Return the files that match, except earlier `results` and their unchecked files. Raises a UserError."""
     earlier = os.path.abspath(results) + "/"
     paths: set[str] = set()  # a pattern with several ** matches a file more than once
@@ -66,10 +94,38 @@ def find_files(pattern: str, results: Path) -> list[EachFile]:
     return describe_files(sorted(os.path.relpath(path, here) for path in paths))
 
 
-def describe_files(names: Sequence[str]) -> list[EachFile]:
+def describe_files(names: Sequence[str]) -> list[EachRun]:
     """Describe the files with these sorted, relative paths. Raises InvalidField."""
     folders = name_result_folders(names, os.getcwd())
-    return [_describe(name, f"{ELEMENTS_FOLDER}/{folder}") for name, folder in zip(names, folders, strict=True)]
+    pairs = zip(names, folders, strict=True)
+    return [EachRun(name, f"{ELEMENTS_FOLDER}/{folder}", (_describe(name),)) for name, folder in pairs]
+
+
+def describe_sweep(sweep: Sweep) -> list[EachRun]:
+    describe = cache(_describe)
+    runs = []
+    for run in sweep.runs:
+        plain = EachRun(run.name, f"{ELEMENTS_FOLDER}/{run.folder}", tuple(map(describe, run.files)))
+        if sweep.has_seeds:
+            runs.append(plain._replace(seed=int(run.cells[0])))
+        else:
+            runs.append(plain._replace(cells=dict(zip(sweep.columns, run.cells, strict=True))))
+    return runs
+
+
+def describe_stored_runs(batch: Batch) -> list[EachRun]:
+    """Describe the runs of a batch that saves elements. The current directory must be the batch's."""
+    if batch.read_order().kind is BatchKind.FILES:
+        return describe_files([run.file for run in batch.list_runs()])
+    return describe_sweep(batch.read_sweep())
+
+
+def list_result_folders(batch: Batch) -> list[str]:
+    """Return the path below `elements/` for the results of each run of the batch."""
+    order = batch.read_order()
+    if order.kind is BatchKind.FILES:
+        return name_result_folders([run.file for run in batch.list_runs()], order.directory)
+    return [run.folder for run in batch.read_sweep().runs]
 
 
 def name_result_folders(names: Sequence[str], directory: str) -> list[str]:
@@ -82,7 +138,7 @@ def name_result_folders(names: Sequence[str], directory: str) -> list[str]:
     return folders
 
 
-def _describe(name: str, folder: str) -> EachFile:
+def _describe(name: str) -> OwnFile:
     """Describe a file. In the job it keeps its path if that is valid there, and otherwise only its base name."""
     path = os.path.basename(name) if path_problem(name) else name
     if problem := path_problem(path):
@@ -90,8 +146,8 @@ def _describe(name: str, folder: str) -> EachFile:
     try:
         facts = os.stat(name)
     except OSError:  # this is reported when the file is read, and a batch does not read those whose runs have ended
-        return EachFile(name, folder, LocalFile(path, os.path.realpath(name), 0, 0))
-    return EachFile(name, folder, LocalFile(path, os.path.realpath(name), facts.st_size, facts.st_mtime_ns))
+        return OwnFile(name, LocalFile(path, os.path.realpath(name), 0, 0))
+    return OwnFile(name, LocalFile(path, os.path.realpath(name), facts.st_size, facts.st_mtime_ns))
 
 
 def digest_settings(draft: Draft) -> str:
@@ -109,7 +165,7 @@ def digest_settings(draft: Draft) -> str:
     return digest("draft", ascii(found).encode()).hex()
 
 
-def _fill(words: Sequence[str], path: str) -> list[str]:
+def _fill_path(words: Sequence[str], path: str) -> list[str]:
     """Replace each placeholder with the path. A path that starts with a dash gets `./`, so it is not an option."""
     filled = []
     for word in words:
@@ -119,20 +175,21 @@ def _fill(words: Sequence[str], path: str) -> list[str]:
 
 
 class FileDrafts:
-    """The drafts for `files`. `template` is what `builder` makes of the `request`, whose arguments have placeholders.
+    """The drafts for `runs`. `template` is what `builder` makes of the `request`, whose arguments have placeholders.
 
-    A script's packages and seed may depend on its file, so `draft_script` drafts it again for each one.
+    A script's packages and seed may depend on its arguments and files, so `draft_script` drafts each run anew.
     """
 
     def __init__(
         self,
-        files: Sequence[EachFile],
+        runs: Sequence[EachRun],
         request: RunRequest,
         builder: Builder,
         template: Draft,
         draft_script: Callable[[RunRequest], Draft],
     ) -> None:
-        self.files = files
+        self.runs = runs
+        self.may_share_jobs = runs[0].seed is None  # the elements of an array cannot have their own variables
         self.template = template
         self.image = template.origin.image if template.origin else None
         self._request = request
@@ -151,8 +208,8 @@ class FileDrafts:
         large, _ = split_off_image(template.local_files)
         contents = (one.path.encode() + hash_file(one.source) for one in large)
         self.identity = digest("draft", plain.fingerprint, *contents)
-        for file in files:
-            self._require_room(file)
+        for run in runs:
+            self._require_room(run)
         self.settings = digest_settings(template)
         self.packages: dict[int, str] = {}
         """The digest of the packages of each run that is a chain, whose name omits them."""
@@ -162,8 +219,9 @@ class FileDrafts:
 
     @cached_property
     def names(self) -> list[str]:
-        """A digest for each file, which changes with its content, the program and the options."""
-        return [self._name_run(file) for file in self.files]
+        """A digest for each run, which changes with its files, its arguments, the program and the options."""
+        hash_once = cache(hash_file)
+        return [self._name_run(run, hash_once) for run in self.runs]
 
     def expect(self, names: list[str], settings: str) -> None:
         """Draft only runs that still have these stored digests. A file is not compared before its run is drafted, so
@@ -176,8 +234,10 @@ class FileDrafts:
             message = "the time zone or the environment has changed since the batch began"
             raise UnreadableFile(message, field="each", fix="undo the change, and submit the batch again")
         for place in places:
-            if self._name_run(self.files[place]) != self.names[place]:
-                what = f"{self.files[place].name}, the program, or a file or package that all runs share"
+            run = self.runs[place]
+            if self._name_run(run, hash_file) != self.names[place]:
+                own = f"a file of {run.name}" if run.is_of_sweep else run.name
+                what = f"{own}, the program, or a file or package that all runs share"
                 raise UnreadableFile(f"{what} has changed since the batch began", field="each", fix=SUBMIT_AGAIN)
 
     def _hash_script(self) -> bytes:
@@ -186,102 +246,117 @@ class FileDrafts:
         program = os.fspath(self._request.program)
         return hash_file(program) if is_script and os.path.isfile(program) else b""
 
-    def _is_large(self, file: EachFile) -> bool:
-        return len(self.template.input) + file.local.size_bytes + HEADER_BYTES > INPUT_BYTES_MAX
+    def _split_by_size(self, run: EachRun) -> tuple[list[OwnFile], list[OwnFile]]:
+        """Return the files that fit into the input of the run's job, and the large ones, but no shared files."""
+        room_bytes = INPUT_BYTES_MAX - HEADER_BYTES - len(self.template.input)
+        small: list[OwnFile] = []
+        large: list[OwnFile] = []
+        for file in sorted(run.files, key=lambda file: file.local.size_bytes):
+            if file.local.path not in self._shared:
+                room_bytes -= file.local.size_bytes
+                (small if room_bytes >= 0 else large).append(file)
+        return small, large
 
-    def _require_room(self, file: EachFile) -> None:
+    def _require_room(self, run: EachRun) -> None:
         """Reject a file that is too large or whose path is taken, before any job is paid for."""
-        path = file.local.path
-        if path in self._shared:
-            if not os.path.exists(path) or not os.path.samefile(path, file.name) or path in self._renamed():
-                message = f"{file.name} and another file would both be {path} in the job"
+        for name, path in ((file.name, file.local.path) for file in run.files if file.local.path in self._shared):
+            if not os.path.exists(path) or not os.path.samefile(path, name) or path in self._renamed():
+                message = f"{name} and another file would both be {path} in the job"
                 raise InvalidField(message, field="each", fix="rename one of them")
-        elif self._is_large(file) and not (kind_of(self.template.program).reads_data and self.template.private):
-            message = f"{file.name} has {file.local.size_bytes:,} bytes, which is too large for this kind of job"
-            limit = f"{INPUT_BYTES_MAX - HEADER_BYTES:,} bytes, with the files that all runs share"
+        large = self._split_by_size(run)[1]
+        if large and not (kind_of(self.template.program).reads_data and self.template.private):
+            name, local = large[-1]
+            message = f"{name} has {local.size_bytes:,} bytes, which is too large for this kind of job"
+            limit = f"{INPUT_BYTES_MAX - HEADER_BYTES:,} bytes, with the run's other files"
             raise TooLarge(message, field="each", limit=limit, fix="split it into smaller parts")
 
     def _renamed(self) -> Sequence[str]:
         return self.template.origin.renamed if self.template.origin else ()
 
-    def _name_run(self, file: EachFile) -> str:
-        content = hash_file(file.name)
-        return digest("draft", self.identity, file.local.path.encode(), content).hex()
+    def _name_run(self, run: EachRun, hash_content: Callable[[str], bytes]) -> str:
+        parts = [part for file in run.files for part in (file.local.path.encode(), hash_content(file.name))]
+        if run.is_of_sweep:  # cells that the command does not use, and the number of a row, change no result
+            parts.append(msgspec.msgpack.encode((run.seed, run.fill(self._request.arguments))))
+        return digest("draft", self.identity, *parts).hex()
 
     def measure(self, place: int) -> int:
-        """Return the size of the file at this index, in bytes."""
-        return self.files[place].local.size_bytes
+        """Return the size of the run's own files, in bytes."""
+        return self.runs[place].size_bytes
 
     def draft(self, places: Sequence[int]) -> Draft:
-        """Read the files at these indexes, and return their job, which is an array for several. Raises a UserError."""
+        """Read the files of these runs, and return their job, which is an array for several. Raises a UserError."""
         if self._submitted_settings is not None:
             self._require_as_submitted(places)
-        files = [self.files[place] for place in places]
-        if len(files) > 1:
-            draft = self._draft_array(files)
+        runs = [self.runs[place] for place in places]
+        if len(runs) > 1:
+            draft = self._draft_array(runs)
         elif self.template.origin and self.template.origin.script:
-            draft = self._draft_script_run(files[0])
+            draft = self._draft_script_run(runs[0])
         else:
-            draft = self._draft_single(files[0])
-        for file in files:
+            draft = self._draft_single(runs[0])
+        for file in (file for run in runs for file in run.files):
             _require_unchanged(file)
         return draft
 
-    def _read_own_input(self, file: EachFile) -> RunInput:
-        """Return the arguments of a file's run, and the file unless it is large or all runs have it."""
-        path = file.local.path
-        found = []
-        if path not in self._shared and not self._is_large(file):
-            found.append(FoundFile(path, Path(file.name), file.local.size_bytes, "each"))
+    def _read_own_input(self, run: EachRun) -> RunInput:
+        """Return the arguments of a run, and its files except the large ones and those that all runs have."""
+        small = self._split_by_size(run)[0]
+        found = sorted(FoundFile(local.path, Path(name), local.size_bytes, "each") for name, local in small)
         # The arguments that a container image puts before the user's are not searched for placeholders.
         arguments = self._given.arguments
         typed = max(0, len(arguments) - len(self._request.arguments))
         return RunInput(
             workspace=msgspec.structs.replace(NO_WORKSPACE, files=read_files(found)),
-            arguments=(*arguments[:typed], *_fill(arguments[typed:], path)),
+            arguments=(*arguments[:typed], *run.fill(arguments[typed:])),
             inputs=(),
         )
 
-    def _draft_single(self, file: EachFile) -> Draft:
-        own = self._read_own_input(file)
+    def _draft_single(self, run: EachRun) -> Draft:
+        own = self._read_own_input(run)
         draft = self.template
-        if self._is_large(file) and file.local.path not in self._shared:
+        if large := [file.local for file in self._split_by_size(run)[1]]:
             builder = self._builder.with_empty_inputs(1)
             if self._request.container:
                 builder.any_program(*(choice for choice in draft.choices if is_v3_container(choice[0])))
-            draft = builder.local_files(tuple(sorted((*draft.local_files, file.local)))).build()
-        files = sorted((*self._given.workspace.files, *own.workspace.files), key=lambda one: one.path)
-        workspace = msgspec.structs.replace(self._given.workspace, files=tuple(files))
+            draft = builder.local_files(tuple(sorted((*draft.local_files, *large)))).build()
+        workspace = self._given.workspace
+        files = sorted((*workspace.files, *own.workspace.files), key=lambda one: one.path)
+        variables = workspace.environment
+        if run.seed is not None:
+            unfilled = f"{SEED_VARIABLE}={PLACEHOLDER}"
+            variables = tuple(f"{SEED_VARIABLE}={run.seed}" if entry == unfilled else entry for entry in variables)
+        workspace = msgspec.structs.replace(workspace, files=tuple(files), environment=variables)
         content = with_workspace(packed(draft.private, [b""]), workspace, own.arguments)
-        return replace(draft, input=content, name=f"{self.template.name} {file.name}")
+        return replace(draft, input=content, name=f"{self.template.name} {run.name}")
 
-    def _draft_array(self, files: Sequence[EachFile]) -> Draft:
-        if len(files) not in self._arrays:
-            draft = self._builder.with_empty_inputs(len(files)).build()
+    def _draft_array(self, runs: Sequence[EachRun]) -> Draft:
+        if len(runs) not in self._arrays:
+            draft = self._builder.with_empty_inputs(len(runs)).build()
             # Only providers with the second engine support such arrays, so requiring it excludes the others.
             entry = draft.program.entry + OWN_FILES
             program = msgspec.structs.replace(draft.program, entry=entry, needs_second_engine=True)
-            self._arrays[len(files)] = replace(draft, program=program, module=self.template.module, input=b"")
-        inputs = packed(self.template.private, [encode(self._read_own_input(file)) for file in files])
-        return replace(self._arrays[len(files)], input=with_workspace(inputs, self._given.workspace, ()))
+            self._arrays[len(runs)] = replace(draft, program=program, module=self.template.module, input=b"")
+        inputs = packed(self.template.private, [encode(self._read_own_input(run)) for run in runs])
+        return replace(self._arrays[len(runs)], input=with_workspace(inputs, self._given.workspace, ()))
 
-    def _draft_script_run(self, file: EachFile) -> Draft:
-        path = file.local.path
+    def _draft_script_run(self, run: EachRun) -> Draft:
         request = replace(
             self._request,
-            arguments=_fill(self._request.arguments, path),
-            files=[*self._request.files, named_as(path, Path(file.name))],
+            arguments=run.fill(self._request.arguments),
+            files=[*self._request.files, *(named_as(local.path, Path(name)) for name, local in run.files)],
             needed="skip" if self._request.needed == "skip" else "send",
             note=lambda line: None,
         )
+        if run.seed is not None:
+            request = replace(request, seed=run.seed, environment={**request.environment, SEED_VARIABLE: str(run.seed)})
         draft = self._draft_script(request)
         if self._hash_script() != self._script_digest:  # the result would be recorded as one of the old script
             message = f"{self._request.program} has changed since the command began"
             raise UnreadableFile(message, field="each", fix="undo the change, or run the command again")
         # The user has agreed to the files of the template only, and only those were checked and are in `names`.
-        others = {one.path for one in _list_own_files(draft) ^ _list_own_files(self.template)} - {path}
-        if others:
-            message = f"{min(others)} has changed meanwhile, or is needed only for {file.name}"
+        others = {one.path for one in _list_own_files(draft) ^ _list_own_files(self.template)}
+        if others := others.difference(file.local.path for file in run.files):
+            message = f"{min(others)} has changed meanwhile, or is needed only for {run.name}"
             raise UnsentFiles(message, field="each", fix="pass it with --file, and run the command again")
         return draft
 
@@ -300,8 +375,8 @@ def _list_own_files(draft: Draft) -> set[RunFile | LocalFile]:
     return {*files, *draft.local_files}
 
 
-def _require_unchanged(file: EachFile) -> None:
+def _require_unchanged(file: OwnFile) -> None:
     """Raise UnreadableFile if the file has changed, because its result would be recorded under the old digest."""
-    if not os.path.isfile(file.name) or _describe(file.name, file.folder) != file:
+    if not os.path.isfile(file.name) or _describe(file.name) != file:
         message = f"{file.name} has changed since the command began"
         raise UnreadableFile(message, field="each", fix="run the same command again")

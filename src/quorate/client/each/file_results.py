@@ -11,7 +11,7 @@ from typing import NamedTuple, Protocol
 
 import msgspec
 
-from quorate.client.each.file_drafts import EachFile
+from quorate.client.each.file_drafts import EachRun
 from quorate.client.functions.map_journal import Journal
 from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import list_contents, measure_content
@@ -58,9 +58,9 @@ class Ending(NamedTuple):
 
 
 class NamedRuns(Protocol):
-    """The files of the runs, with the digests of the runs and of their settings, as `FileDrafts` has them."""
+    """The runs, with their digests and that of their settings, as `FileDrafts` has them."""
 
-    files: Sequence[EachFile]
+    runs: Sequence[EachRun]
     settings: str
     packages: dict[int, str]
     skips_missing: bool
@@ -79,6 +79,8 @@ class FileResults:
         """A line for each file or log that a run has produced, but that was not returned or saved."""
         self.earlier_micro = 0
         """The cost of the results that earlier commands have produced."""
+        self.prices_micro: dict[int, int] = {}
+        """Each run's share of the price of the job that has given its result."""
         self.removed_count = 0
         """The number of earlier result files that were deleted for runs that have now failed."""
         self._drafts = drafts
@@ -86,10 +88,10 @@ class FileResults:
         self._journal = journal
 
     def list_missing(self, *, is_forced: bool) -> list[int]:
-        """Return the indexes of the files that have to run, the largest file first."""
+        """Return the places of the runs that have no saved result, those with the largest files first."""
         missing = []
-        for place, file in enumerate(self._drafts.files):
-            run = self._journal.earlier.get(file.folder, SavedRun(file.folder))
+        for place, wanted in enumerate(self._drafts.runs):
+            run = self._journal.earlier.get(wanted.folder, SavedRun(wanted.folder))
             if is_forced:
                 self._journal.add(msgspec.structs.replace(run, name=""))
             is_same = run.name == self._drafts.names[place] and run.settings in ("", self._drafts.settings)
@@ -99,7 +101,8 @@ class FileResults:
                 missing.append(place)
             else:
                 self.earlier_micro += run.paid_micro
-        return sorted(missing, key=lambda place: -self._drafts.files[place].local.size_bytes)
+                self.prices_micro[place] = run.paid_micro
+        return sorted(missing, key=lambda place: -self._drafts.runs[place].size_bytes)
 
     def _locate(self, folder: str) -> Path:
         return (self._out or Path()) / folder
@@ -110,7 +113,7 @@ class FileResults:
 
     def save(self, place: int, element: Element, error: QuorateError | None, job: str, paid_micro: int) -> None:
         """Replace the earlier results of a file, except those that the user has changed. Raises a UserError."""
-        folder = self._drafts.files[place].folder
+        folder = self._drafts.runs[place].folder
         files = {move_path(path, folder): content for path, content in list_contents(element.files).items()}
         printed = f"{folder}/{PRINTED_FILE}"
         while printed in files:
@@ -133,17 +136,18 @@ class FileResults:
         name = self._drafts.names[place] if is_done else ""
         terms = (self._drafts.settings, self._drafts.packages.get(place, ""), self._drafts.skips_missing)
         self._journal.add(SavedRun(folder, name, stamps, paid_micro, *terms))
+        self.prices_micro[place] = paid_micro
         self.saved += saved
         if element.unchecked:
             self._keep_unchecked(place, element.unchecked, job)
         self.endings[place] = Ending(replace(element, written=b"", files={}, record=b"", unchecked=None), error, job)
 
     def add_note(self, place: int, line: str) -> None:
-        self.notes.append(printable(f"for {self._drafts.files[place].name}: {line}"))
+        self.notes.append(printable(f"for {self._drafts.runs[place].name}: {line}"))
 
     def _keep_unchecked(self, place: int, unchecked: Unchecked, job: str) -> None:
         """Save what a run has left unchecked. Each job gets a directory of its own, because nothing is replaced."""
-        prefix = f"{UNCHECKED_FOLDER}{self._drafts.files[place].folder.removeprefix(ELEMENTS_FOLDER)}/"
+        prefix = f"{UNCHECKED_FOLDER}{self._drafts.runs[place].folder.removeprefix(ELEMENTS_FOLDER)}/"
         for line in keep_unchecked(unchecked, self._out, prefix, job).list_notes():
             self.add_note(place, line)
 
@@ -152,7 +156,7 @@ class FileResults:
 def open_results(drafts: NamedRuns, out: Path | None) -> Iterator[FileResults]:
     """Yield the results in `out`, which no other command can change meanwhile. Raises WorldError."""
     results = (out or Path()) / ELEMENTS_FOLDER
-    _require_separate_folders(drafts.files, out or Path())
+    _require_separate_folders(drafts.runs, out or Path())
     path = cache_folder() / "each" / blob_digest(os.fsencode(os.path.realpath(results))).hex()
     make_private_folder(path.parent)
     try:
@@ -168,10 +172,10 @@ def open_results(drafts: NamedRuns, out: Path | None) -> Iterator[FileResults]:
         lock.release()
 
 
-def _require_separate_folders(files: Sequence[EachFile], out: Path) -> None:
+def _require_separate_folders(runs: Sequence[EachRun], out: Path) -> None:
     """Raise InvalidField if the disk would take the directories of two runs for one. Raises WorldError."""
     names = DiskNames(out)
-    inputs = {folder: file.name for file in files for folder in (*list_folders_above(file.folder), file.folder)}
+    inputs = {folder: run.name for run in runs for folder in (*list_folders_above(run.folder), run.folder)}
     try:
         merged = [name for folder, name in inputs.items() if not names.reserve(folder)]
     except OSError as error:

@@ -21,7 +21,7 @@ from quorate.client.local.local_run import RanHere
 from quorate.client.local.run_errors import error_of
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
-from quorate.client.results.remarks import Remark, split_off_remarks
+from quorate.client.results.remarks import Remark, find_last_error_line, split_off_remarks
 from quorate.client.results.result import Result
 from quorate.client.results.result_files import SavedFile
 from quorate.execute.kinds import kind_of
@@ -49,6 +49,7 @@ class RunDrafts(Protocol):
 
     template: Draft
     identity: Digest
+    may_share_jobs: bool
 
     @property
     def names(self) -> list[str]: ...
@@ -126,7 +127,8 @@ class RunWork:
         """The runs that must not share a job."""
         template = drafts.template
         has_room = len(template.input) + 2 * ARRAY_BYTES <= INPUT_BYTES_MAX
-        self._allows_arrays = kind_of(template.program).is_module and has_room and not template.privacy
+        is_plain_module = kind_of(template.program).is_module and not template.privacy
+        self._allows_arrays = drafts.may_share_jobs and is_plain_module and has_room
         self._array_runs = 0
         """How many runs like the last ones fit into an array. It is 0 until a run has succeeded."""
 
@@ -185,6 +187,9 @@ class RunWork:
             is_late = log.endswith(LIMIT_REMARK % b"time")  # a segment has the same status at its time limit
             if error and element.status == RunStatus.OUT_OF_FUEL and has_bought_fuel and not is_late:
                 error.fix = "run it again with a higher --budget"
+            # Nobody sees the log of a run in a batch, and an exit code does not say what went wrong.
+            if error and not self.show and (line := find_last_error_line(log)) and line not in error.message:
+                error.message += f"; its last error line is: {line}"
             return error
 
         return self._keep(started, elements, logs, explain, result.paid_micro)

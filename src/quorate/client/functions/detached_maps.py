@@ -69,7 +69,9 @@ def start_map(calls: PackedCalls, options: FunctionOptions, retry: Retry | None 
         message = "the code, a file or the runtime has changed since the map began, so its calls cannot be retried"
         raise errors.UnreadableFile(message, field="retry", fix="call spawn_map again, which starts a new map")
     repeated = set(retry.repeated if retry else ())
-    batch, outcome = launch_batch(_MapRequest(name, calls, options, fitted, sized, risk, repeated))
+    batch, outcome, logout_note = launch_batch(_MapRequest(name, calls, options, fitted, sized, risk, repeated))
+    if logout_note:
+        _say(calls, logout_note)
     if outcome == "started":
         _await_first_job(batch)
     else:

@@ -16,8 +16,13 @@ from quorate.model.runs.output import STRAY_REMARK
 from quorate.model.runs.workspace import RESERVED_NAMES
 
 TEXT_LENGTH_MAX = 1_000
+ERROR_LINE_LENGTH_MAX = 200
 RemarkKind = Literal["left_out", "stray", "figure", "animation", "timing"]
 
+_AFTER_ERROR = re.compile(
+    r"\W*$|quorate: |Execution halted$|Calls: |make(\[\d+\])?: \*\*\* \[|note: run with `RUST_BACKTRACE"
+)
+"""The lines that the sandbox, R, make and Rust add after a program's own error."""
 _RESERVED = ", ".join(f"{name}/" for name in RESERVED_NAMES)
 _LEFT_OUT_CURE = f"write a copy instead of a link, and in a container use none of the directories {_RESERVED}"
 _PATTERNS: list[tuple[RemarkKind, bytes, str]] = [
@@ -72,6 +77,13 @@ def split_off_remarks(log: bytes) -> tuple[bytes, list[Remark]]:
     for _, pattern, _ in _PATTERNS:
         log = re.sub(pattern + rb"\n?", b"", log, flags=re.MULTILINE)
     return log, remarks
+
+
+def find_last_error_line(log: bytes) -> str:
+    """Return the last line in which the program itself says something, as printable text of bounded length, or ""."""
+    lines = split_off_remarks(log)[0][-TEXT_LENGTH_MAX * 10 :].decode(errors="replace").splitlines()
+    own = (line for line in map(str.strip, reversed(lines)) if not _AFTER_ERROR.match(line))
+    return printable(next(own, "")[:ERROR_LINE_LENGTH_MAX])
 
 
 def list_cures(log: bytes) -> list[str]:

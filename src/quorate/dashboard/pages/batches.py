@@ -20,14 +20,18 @@ from quorate.client.batches.records import (
     find_batch,
     list_batches,
 )
+from quorate.client.chains.segment_views import list_segments
+from quorate.client.chains.store import Chain
 from quorate.client.formatting.units import plural
 from quorate.client.wall_clock import now_ms
-from quorate.dashboard.page import Care, Headline, Page, PageRequest, sentence
+from quorate.dashboard.page import Care, Headline, Page, PageRequest, done, sentence
 from quorate.errors import InvalidField, WorldError
-from quorate.model.units import DAY_MS
+from quorate.model.units import DAY_MS, KIB
 
 RUNS_SHOWN = 50
 FAILURES_SHOWN = 5
+SEGMENTS_SHOWN = 20
+PRINTED_BYTES_SHOWN = 16 * KIB
 CARE_MS = 7 * DAY_MS
 """A batch that is over without all its results asks for attention until this long after it was sent."""
 OVER_SHOWN = 5
@@ -101,7 +105,8 @@ def _format_command(order: BatchOrder) -> str:
     if order.kind is BatchKind.CALLS:
         return "detached map"
     separator = ["--"] if any(word.startswith("-") for word in order.words) else []
-    each = ["--each", order.pattern] if order.pattern else []
+    sources = {"--each": order.pattern, "--seeds": order.seeds, "--each-row": order.table}
+    each = [word for option, value in sources.items() if value for word in (option, value)]
     return shlex.join([*each, *separator, *order.words])
 
 
@@ -121,29 +126,33 @@ def _format_options(options: Mapping[str, Any]) -> str:
 
 
 def _describe(progress: BatchProgress) -> Headline:
-    done = f"{progress.done:,} of {plural(progress.runs, 'run')} done"
+    so_far = f"{progress.done:,} of {plural(progress.runs, 'run')} done"
     if progress.failed:
-        done += f", {progress.failed:,} failed"
+        so_far += f", {progress.failed:,} failed"
     again = "Submit it again in the same way to run only what is missing."
     more = "Each result is saved as soon as its run ends."
     if progress.chain:
-        done = progress.chain.describe() if progress.chain.segment else f"{done}; {progress.chain.describe()}"
+        so_far = progress.chain.describe() if progress.chain.segment else f"{so_far}; {progress.chain.describe()}"
         again = "Submit it again in the same way to continue from its state."
         more = "Each segment starts as soon as the one before it has ended."
     if progress.function:
         again = "Call retry() on its handle to run the failed and missing calls."
     if progress.state == "stopped":
-        return Headline("bad", f"Stopped: {done}", sentence(str(progress.error.rebuild())) if progress.error else again)
+        return Headline(
+            "bad", f"Stopped: {so_far}", sentence(str(progress.error.rebuild())) if progress.error else again
+        )
     if progress.state == "cancelled":
-        return Headline("plain", f"Cancelled: {done}", again)
+        return Headline("plain", f"Cancelled: {so_far}", again)
+    if progress.is_over and progress.failed and progress.chain and progress.chain.segment:
+        return Headline("bad", f"Failed: {so_far}", again)
     if progress.is_over and progress.failed:
-        return Headline("warn", f"Ended: {done}", again)
+        return Headline("warn", f"Ended: {so_far}", again)
     if progress.is_over:
-        return Headline("good", f"Ended: {done}", f"quorate result {progress.batch} shows its results.")
+        return Headline("good", f"Ended: {so_far}", f"quorate result {progress.batch} shows its results.")
     if progress.waits_for:
         more = sentence(f"it starts no job now, and waits for {progress.waits_for}")
-        return Headline("warn", f"Waiting: {done}", more)
-    return Headline("warn" if progress.failed else "busy", f"Running: {done}", more)
+        return Headline("warn", f"Waiting: {so_far}", more)
+    return Headline("warn" if progress.failed else "busy", f"Running: {so_far}", more)
 
 
 async def show_all(request: PageRequest) -> Page:
@@ -156,11 +165,32 @@ async def show(request: PageRequest) -> Page:
     return await asyncio.to_thread(_read_page, request)
 
 
-def _read_page(request: PageRequest) -> Page:
+async def cancel(request: PageRequest) -> Page:
+    progress = await asyncio.to_thread(batch_process.cancel_batch, _find_batch(request))
+    what = "chain" if progress.chain and progress.chain.segment else "batch"
+    if progress.state != "cancelled":
+        return done(f"The {what} had already ended")
+    return done(f"The {what} is cancelled", "Its results so far are kept. Submit it again to run what is missing.")
+
+
+def _read_chain(batch: Batch, request: PageRequest) -> dict[str, Any]:
+    """Return the latest segments of a single chain, and the end of what they have printed."""
+    chain = Chain(batch, batch.list_runs()[0].digest)
+    outputs = chain.list_outputs(after=chain.count_segments() - SEGMENTS_SHOWN) if request.has_form_key else []
+    printed = b"".join(output.stdout + output.log for output in outputs)[-PRINTED_BYTES_SHOWN:]
+    return {"segments": list_segments(batch, SEGMENTS_SHOWN), "printed": printed.decode(errors="replace")}
+
+
+def _find_batch(request: PageRequest) -> Batch:
     batch = find_batch(request.text("batch"))
     if batch is None:
         fix = "start the dashboard on the machine, and as the user, that submitted the batch"
         raise InvalidField("you have no batch with this id on this machine", field="batch", fix=fix)
+    return batch
+
+
+def _read_page(request: PageRequest) -> Page:
+    batch = _find_batch(request)
     state: Any = request.text("state")
     if state and state not in get_args(RunState):
         message = f"the runs of a batch have no state {state[:40]!r}"
@@ -177,6 +207,7 @@ def _read_page(request: PageRequest) -> Page:
         "order": order,
         "failures": batch.list_runs(["failed"], FAILURES_SHOWN) if progress.failed else [],
         "runs": runs,
+        **(_read_chain(batch, request) if order.kind is BatchKind.CHAIN else {"segments": [], "printed": ""}),
         "state": state,
         "states": {"": "any"} | {name: name for name in get_args(RunState)},
         "all_failures": _link(batch.id, "failed") + "#batch-runs",

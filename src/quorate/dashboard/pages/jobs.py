@@ -109,10 +109,12 @@ def _went_wrong(counts: Counts) -> int:
 
 def _headline(counts: Counts, found: JobNeeds, *, has_batch: bool) -> Headline:
     """`has_batch` says that a batch is under way. Between two of its jobs, the node has none that is open."""
-    total, wrong = counts.total, _went_wrong(counts) - found.overtaken
+    total, wrong = counts.total, _went_wrong(counts) - found.overtaken - counts.total.checkpoints
     without_jobs = "A batch is under way" if has_batch else "No job is running"
     running = f"{counts.open:,} running" if counts.open else without_jobs
     more = f"In the last hour: {total.completed:,} completed, {wrong:,} unsuccessful, {total.cancelled:,} cancelled."
+    if total.checkpoints:
+        more += f" {plural(total.checkpoints, 'segment')} ended at a checkpoint."
     if found.overtaken:
         more += f" {plural(found.overtaken, 'call')} came second to another, and changed nothing."
     if found.partly_failed:
@@ -129,8 +131,9 @@ async def needs(client: Client, counts: Counts, stored: batches.BatchList) -> Jo
     """
     waiting = (await client.page(limit=ROWS, state="open")).jobs if counts.need_wraps else ()
     count = min(EXAMINED_MAX, _went_wrong(counts))
-    wrong = (await client.page(limit=count, state=WENT_WRONG)).jobs if count else ()
+    ended = (await client.page(limit=count, state=WENT_WRONG)).jobs if count else ()
     without_key = list(filter(job_labels.waits_for_key, waiting))
+    wrong = [job for job in ended if not job_labels.is_checkpoint(job)]
     failed = [job for job in wrong if not job_labels.is_overtaken(job)]
     count = min(EXAMINED_MAX, counts.total.completed)
     completed = (await client.page(limit=count, state="completed")).jobs if count else ()

@@ -167,7 +167,8 @@ class Containers(SandboxEngine):
         without_image = msgspec.structs.replace(task, workspace=msgspec.structs.replace(task.workspace, data=sets))
         # The user's large inputs are old already, and other jobs may share their directory.
         dates_s = _date_inputs(task, set(large_input_paths(task)).intersection(list_carried(task.workspace)))
-        folder = await held.enter_async_context(self._data.folder_of(without_image, tuple(dates_s.items())))
+        opened = self._data.folder_of(without_image, tuple(dates_s.items()), _list_kept_folders(task))
+        folder = await held.enter_async_context(opened)
         return str(folder.relative_to(self._base))
 
 
@@ -212,6 +213,10 @@ async def diagnose_containers() -> str:
         return containers.lack
 
 
+def _list_kept_folders(task: ContainerTask) -> tuple[str, ...]:
+    return task.workspace.segment.kept_folders if task.workspace.segment else ()
+
+
 def _date_inputs(task: ContainerTask, paths: Iterable[str]) -> dict[str, int]:
     """Return the dates in seconds of these inputs and their directories, or none if no file is carried."""
     carried = list_carried(task.workspace)
@@ -235,6 +240,7 @@ def container_command(task: ContainerTask, image: ImageUnpacked) -> JailCommand:
         folder=f"/{WORK}",
         started_ms=task.started_ms,
         dates_s=_date_inputs(task, (file.path for file in task.workspace.files)),
+        kept_folders=_list_kept_folders(task),
         image=".",
         image_folder=image.working_folder if is_named or IN_WORKDIR in task.entry.split() else "",
         scratch_folder=image.scratch_folder,

@@ -24,6 +24,8 @@ def named_seed(seed: int) -> bytes:
 
 def specialise(task: Task, array: StepArray, index: int) -> Task:
     """Return the task with the arguments and the variables of one element."""
+    if array.rows:
+        return replace(task, args=array.rows[index].arguments)
     value = array.values[index]
     arguments = tuple(word.replace(PLACEHOLDER, value) for word in task.args)
     if array.inputs:

@@ -30,6 +30,7 @@ from quorate.execute.packages.cache import SPARE_BYTES, locked
 from quorate.execute.packages.tree_cache import deleted_meanwhile
 from quorate.execute.sandbox.command import LARGE_INPUT_DATE_S
 from quorate.execute.worker_jail import NOBODY
+from quorate.files.job_paths import locate_kept
 from quorate.files.shared_folders import is_of_other_machine, mark_of_machine
 from quorate.model.job_parts.dataset import BLOCK_BYTES, HIDDEN_PATH, DataSet
 from quorate.model.runs.large_files import LocalFile
@@ -39,7 +40,7 @@ LINGER_S = 1.0
 
 Dates: TypeAlias = tuple[tuple[str, int], ...]
 """Pairs of a path and its modification time in seconds."""
-_Inputs: TypeAlias = tuple[tuple[DataSet, ...], tuple[LocalFile, ...], Dates]
+_Inputs: TypeAlias = tuple[tuple[DataSet, ...], tuple[LocalFile, ...], Dates, tuple[str, ...]]
 
 
 class OpenedData:
@@ -66,12 +67,13 @@ class OpenedData:
                     os.close(lock)
 
     @contextlib.asynccontextmanager
-    async def folder_of(self, task: Task, dates: Dates = ()) -> AsyncIterator[Path]:
+    async def folder_of(self, task: Task, dates: Dates = (), kept: tuple[str, ...] = ()) -> AsyncIterator[Path]:
         """Yield the directory with the task's data. Raise TooLarge or the errors of `task.blocks`. On exit, raise a
-        WorldError if files were deleted meanwhile, as a cache cleaner may do because of their old timestamps."""
-        sets = task.workspace.data, task.local_files, dates
+        WorldError if files were deleted meanwhile, as a cache cleaner may do because of their old timestamps.
+        `kept` are the reserved directories that a container's segment has."""
+        sets = task.workspace.data, task.local_files, dates, kept
         if sets not in self._copies:
-            self._copies[sets] = (_LayerCopy if self._is_layer else _PlainCopy)(self._folder, self._owner, dates)
+            self._copies[sets] = (_LayerCopy if self._is_layer else _PlainCopy)(self._folder, self._owner, dates, kept)
         self._users[sets] += 1
         try:
             copy = self._copies[sets]
@@ -90,7 +92,7 @@ class OpenedData:
         if not task.local_files:
             yield None
             return
-        copy = self._copies[task.workspace.data, task.local_files, ()]
+        copy = self._copies[task.workspace.data, task.local_files, (), ()]
         checked = () if task.is_observed else task.local_files  # an observed task's caller checks what was read
         await asyncio.to_thread(require_unchanged, checked)
         if self._is_traced:
@@ -123,9 +125,10 @@ class OpenedData:
 
 
 class _PlainCopy:
-    def __init__(self, parent: Path, owner: int, dates: Dates) -> None:
+    def __init__(self, parent: Path, owner: int, dates: Dates, kept: tuple[str, ...]) -> None:
         self._owner = owner
-        self._dates_s = dict(dates)
+        self._kept = kept
+        self._dates_s = {locate_kept(path, kept): date_s for path, date_s in dates}
         parent.mkdir(exist_ok=True)
         parent.chmod(0o711)
         lock = None
@@ -139,7 +142,7 @@ class _PlainCopy:
         self.fill_count = 0
 
     async def has_all_files(self, task: Task) -> bool:
-        paths = (f"{self.folder}/{path}" for path in large_input_paths(task))
+        paths = map(self._locate, large_input_paths(task))
         return await asyncio.to_thread(lambda: all(map(os.path.exists, paths)))
 
     async def fill(self, task: Task) -> None:
@@ -179,6 +182,9 @@ class _PlainCopy:
         shutil.rmtree(self.folder, ignore_errors=True)
         os.close(self._lock)
 
+    def _locate(self, path: str) -> Path:
+        return self.folder / locate_kept(path, self._kept)
+
     def _has_room(self, size_bytes: int) -> bool:
         return size_bytes <= shutil.disk_usage(self.folder).free - SPARE_BYTES
 
@@ -186,12 +192,12 @@ class _PlainCopy:
         """Create an empty mount point for each file."""
         self._copied.clear()
         for file in files:
-            path = self.folder / file.path
+            path = self._locate(file.path)
             path.parent.mkdir(parents=True, exist_ok=True)
             path.touch()
 
     def _copy(self, file: LocalFile) -> None:
-        path = self.folder / file.path
+        path = self._locate(file.path)
         path.chmod(0o644)
         shutil.copyfile(file.source, path)
         path.chmod(0o444)
@@ -205,7 +211,7 @@ class _PlainCopy:
                 block = block[file.size_bytes :]
                 position += file.size_bytes
                 continue
-            path = self.folder / file.path
+            path = self._locate(file.path)
             path.parent.mkdir(parents=True, exist_ok=True)
             path.unlink(missing_ok=True)  # a file left by an earlier `fill` is read-only
             with path.open("wb") as target:

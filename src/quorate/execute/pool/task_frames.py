@@ -124,6 +124,7 @@ def execution(frame: frames.DoneTask | frames.DoneBatch, child: Child, task: Tas
         output=frame.output,
         files=frame.files,
         removed=frame.removed,
+        symlinks=frame.symlinks,
         log=frame.log,
         fuel_used=frame.fuel_used,
         guest_memory_bytes=frame.guest_memory_bytes,

@@ -108,7 +108,7 @@ class MappedRuntime:
 
     def _refine_status(self, task: Task, ended: RunEnd) -> RunEnd:
         if self._engine.memory.refused and ended.exit_code == 1 and b"MemoryError" in ended.log[-1024:]:
-            return replace(ended, status=RunStatus.MEMORY_LIMIT, exit_code=0, files=(), removed=())
+            return replace(ended, status=RunStatus.MEMORY_LIMIT, exit_code=0, files=(), removed=(), symlinks=())
         if ended.status is RunStatus.OUT_OF_BOUNDS:
             return replace(ended, log=(ended.log + CRASHED)[: task.limits.log_bytes])
         return ended

@@ -10,7 +10,8 @@ from typing import NamedTuple
 import msgspec
 
 from quorate.execute.engine import Limits
-from quorate.model.runs.workspace import RunFiles
+from quorate.files.job_paths import locate_kept
+from quorate.model.runs.workspace import RunFiles, Symlinks
 from quorate.model.units import MIB
 
 RESERVE_BYTES = 512 * MIB
@@ -105,8 +106,17 @@ class JailCommand(msgspec.Struct, frozen=True, kw_only=True):
     """The job's patterns. The execution reports those that name something which was left out of the result."""
     carried: tuple[str, ...] | None = None
     """For a segment of a chain: the inputs to return even if unchanged. The execution then names the missing ones."""
+    symlinks: Symlinks | None = None
+    """For a segment that passes on its symbolic links: those of the segment before it."""
+    kept_folders: tuple[str, ...] = ()
+    """For a container's segment: the reserved directories that are part of its state. All paths of the command and of
+    its result are those of the job, and `locate` gives their places."""
     dates_s: dict[str, int] = {}
     """The modification times of `files` and their directories, by path. Other files have the time `started_ms`."""
+
+    def locate(self, path: str) -> str:
+        """Return where the file with this path of the job is, relative to the working directory."""
+        return locate_kept(path, self.kept_folders)
 
     @property
     def needs_disk(self) -> bool:

@@ -105,8 +105,10 @@ class SandboxEngine(ABC):
 
         The command's mounts are relative to `base`. `handles` has the file descriptors for large inputs and results.
         """
-        carried = task.workspace.segment.carried if task.workspace.segment else None
-        command = msgspec.structs.replace(command, vote_on=task.workspace.vote_on, carried=carried)
+        command = msgspec.structs.replace(command, vote_on=task.workspace.vote_on)
+        if segment := task.workspace.segment:
+            symlinks = segment.symlinks if segment.keeps_symlinks else None
+            command = msgspec.structs.replace(command, carried=segment.carried, symlinks=symlinks)
         clock = asyncio.get_running_loop().time
         began = clock()
         self.glimpses[task.id] = Glimpse()

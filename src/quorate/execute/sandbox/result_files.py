@@ -5,17 +5,18 @@ from __future__ import annotations
 import filecmp
 import os
 import stat
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
 from quorate.execute.sandbox import scratch
 from quorate.execute.sandbox.command import LARGE_INPUT_DATE_S, JailCommand
 from quorate.execute.sandbox.result_scan import store_large_files
-from quorate.files.job_paths import name_of
+from quorate.execute.segment_symlinks import select_symlinks
+from quorate.files.job_paths import OUTSIDE, name_kept, name_of
 from quorate.model.runs.large_files import INLINE_TOTAL_BYTES_MAX, LARGE_RESULTS_FILE, select_large_paths
 from quorate.model.runs.vote_patterns import VotePatterns
-from quorate.model.runs.workspace import FILES_MAX, RunFile, files_bytes, path_problem
+from quorate.model.runs.workspace import FILES_MAX, RunFile, Symlinks, files_bytes, path_problem
 
 _SET_BY_SHIM_NS = 2**32 * 10**9
 """File times after this one were set by a program: the shim shifts those by twice as much (SHIFT_S in its
@@ -24,11 +25,12 @@ _SET_BY_SHIM_NS = 2**32 * 10**9
 
 class FilesLeft(NamedTuple):
     """The new and changed files, and the paths of the entries that a result cannot contain. For a segment of a
-    chain, `missing` has the paths of the inputs that no longer exist."""
+    chain, `missing` has the paths of the inputs that no longer exist, and `symlinks` the links that pass on."""
 
     files: tuple[RunFile, ...]
     left_out: list[str]
     missing: tuple[str, ...] = ()
+    symlinks: Symlinks = ()
 
 
 def collect_files(
@@ -47,7 +49,10 @@ def collect_files(
     missing = {path for path in _list_segment_inputs(command) - sources.keys() if not _is_present(command, work, path)}
     if command.inputs_layer:  # an unchanged large file of an earlier segment is only in the overlay's lower layer
         unchanged = set(command.carried or ()) - missing - sources.keys()
-        sources |= {path: scratch.BASE / command.inputs_layer / path for path in unchanged}
+        sources |= {path: scratch.BASE / command.inputs_layer / command.locate(path) for path in unchanged}
+    symlinks = () if is_stopped else _find_symlinks(command, work, sources, missing)
+    passing = {link.path for link in symlinks}
+    left_out = [path for path in left_out if path not in passing]
     sizes = {path: source.lstat().st_size for path, source in sources.items()}
     total_bytes = printed_bytes + sum(len(path.encode()) + size for path, size in sizes.items())
     if total_bytes > command.limits.output_bytes or len(sizes) > FILES_MAX:
@@ -61,7 +66,19 @@ def collect_files(
         files.append(store_large_files({path: sources[path] for path in large}, result_folder, command.reserve_bytes))
     if files_bytes(files) > room_bytes:
         return None
-    return FilesLeft(tuple(sorted(files, key=lambda file: file.path)), left_out, tuple(sorted(missing)))
+    return FilesLeft(tuple(sorted(files, key=lambda file: file.path)), left_out, tuple(sorted(missing)), symlinks)
+
+
+def _find_symlinks(command: JailCommand, work: Path, written: Collection[str], missing: set[str]) -> Symlinks:
+    """Return the links that a segment passes on. A large input of a script is a link too, but counts as a file."""
+    if command.symlinks is None:
+        return ()
+    large = find_inputs(command)
+    targets = {path: os.readlink(entry) for path, entry in _list_entries(command, work) if entry.is_symlink()}
+    own = {path: target for path, target in targets.items() if target not in large}
+    inputs = _list_segment_inputs(command).difference(missing, command.carried or ())
+    roots = (command.moved_folder, command.image_folder, command.folder)
+    return select_symlinks(own, written, inputs, command.vote_on, roots)
 
 
 def _find_stopped_folder(command: JailCommand) -> Path:
@@ -105,22 +122,22 @@ def _find_results(command: JailCommand, work: Path) -> tuple[dict[str, Path], li
     inputs = find_inputs(command) if command.limits.allows_large else {}
     before |= {target.removeprefix(f"{command.inputs_target}/"): source for target, source in inputs.items()}
     if command.inputs_layer:  # the overlay copies a file that is opened for writing, even if nothing is written
-        before |= {path: Path(entry) for path, entry in _list_entries(scratch.BASE / command.inputs_layer, "")}
+        before |= {path: Path(entry) for path, entry in _list_entries(command, scratch.BASE / command.inputs_layer)}
     for path in command.carried or ():
         before.pop(path, None)
     sources = {}
     left_out = []
-    for path, entry in _list_entries(work, ""):
+    for path, entry in _list_entries(command, work):
         status = entry.stat(follow_symlinks=False)
         moved = inputs.get(os.readlink(entry)) if entry.is_symlink() else None  # a renamed large input
         if entry.is_symlink() and f"{command.folder}/{path}" in command.links and moved in (None, before.get(path)):
             continue
         if stat.S_ISCHR(status.st_mode):  # an overlay's whiteout, which marks a removed file
             continue
-        if path_problem(path) or not (moved or stat.S_ISREG(status.st_mode)) or _is_reserved(command, path):
+        if not (moved or stat.S_ISREG(status.st_mode)) or not _can_return(command, path):
             left_out.append(path)
-        elif moved or _is_written(command, path, status) or _differs(work / path, status, before.get(path)):
-            sources[path] = moved or work / path
+        elif moved or _is_written(command, path, status) or _differs(Path(entry), status, before.get(path)):
+            sources[path] = moved or Path(entry)
     return sources, left_out
 
 
@@ -132,13 +149,14 @@ def _list_segment_inputs(command: JailCommand) -> set[str]:
     paths = {file.path for file in command.files}
     paths |= {link.removeprefix(prefix) for link in command.links if link.startswith(prefix)}
     if command.inputs_layer:
-        paths |= {path for path, _ in _list_entries(scratch.BASE / command.inputs_layer, "")}
+        paths |= {path for path, _ in _list_entries(command, scratch.BASE / command.inputs_layer)}
     return paths
 
 
 def _is_present(command: JailCommand, work: Path, path: str) -> bool:
     """Return whether the program would still find its input at `path`. No link is followed."""
     top = scratch.MERGED if command.inputs_layer else work
+    path = command.locate(path)
     if any(os.path.islink(top / parent) for parent in reversed(Path(path).parents[:-1])):
         return False
     if os.path.islink(top / path):
@@ -146,10 +164,10 @@ def _is_present(command: JailCommand, work: Path, path: str) -> bool:
     return os.path.isfile(top / path)
 
 
-def _is_reserved(command: JailCommand, path: str) -> bool:
-    """Return whether an output file's `path` collides with Quorate's list of the job's large outputs."""
+def _can_return(command: JailCommand, path: str) -> bool:
+    """Return whether an output may have this `path`. It must not collide with Quorate's list of the large outputs."""
     shorter, longer = sorted((f"{path}/", f"{LARGE_RESULTS_FILE}/"), key=len)
-    return command.limits.allows_large and longer.startswith(shorter)
+    return not path_problem(path) and not (command.limits.allows_large and longer.startswith(shorter))
 
 
 def _differs(path: Path, status: os.stat_result, given: bytes | Path | None) -> bool:
@@ -175,11 +193,14 @@ def _is_written(command: JailCommand, path: str, status: os.stat_result) -> bool
     return command.returns_rewritten and is_set_by_kernel
 
 
-def _list_entries(work: Path, prefix: str) -> Iterator[tuple[str, os.DirEntry[str]]]:
-    """Yield the path and the entry of everything below `work / prefix`, without following links."""
-    for entry in list(os.scandir(work / prefix)):
-        path = prefix + entry.name
-        if entry.is_dir(follow_symlinks=False) and not path_problem(path):
-            yield from _list_entries(work, path + "/")
+def _list_entries(command: JailCommand, top: Path, prefix: str = "") -> Iterator[tuple[str, os.DirEntry[str]]]:
+    """Yield the path in the job and the entry of everything below `top / prefix`, without following links."""
+    for entry in list(os.scandir(top / prefix)):
+        name = prefix + entry.name
+        path = name_kept(name, command.kept_folders)
+        if command.kept_folders and f"{name}/" == OUTSIDE:  # the kept files need this name, so it gets an invalid one
+            yield f"./{name}", entry
+        elif entry.is_dir(follow_symlinks=False) and not path_problem(path):
+            yield from _list_entries(command, top, name + "/")
         else:
             yield path, entry

@@ -353,6 +353,7 @@ class _Jail:
             log=bytes(self._log.kept),
             files=collected.files,
             removed=() if limit else collected.missing,  # a starter may only have moved them
+            symlinks=collected.symlinks,
             incomplete_patterns=incomplete_patterns,
         )
 

@@ -87,7 +87,7 @@ def _write_files(command: JailCommand) -> None:
         place(IMAGE_SCRATCH).mkdir()
     os.mkfifo(PROGRESS)
     for file in command.files:
-        path = place(command.folder) / file.path
+        path = place(command.folder) / command.locate(file.path)
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(file.content)
         path.chmod(0o755)  # a file is sent without its mode, and may be a script
@@ -95,8 +95,14 @@ def _write_files(command: JailCommand) -> None:
     for link, target in command.links.items():
         place(link).parent.mkdir(parents=True, exist_ok=True)
         place(link).symlink_to(target)
+    # The job chose these targets. No other path lies at or below a link (see `Workspace`), so none is followed here.
+    for symlink in command.symlinks or ():
+        path = place(command.folder) / command.locate(symlink.path)
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.symlink_to(symlink.target)
+        os.utime(path, (command.started_ms // 1000, command.started_ms // 1000), follow_symlinks=False)
     for name, date_s in command.dates_s.items():
-        os.utime(place(command.folder) / name, (date_s, date_s))
+        os.utime(place(command.folder) / command.locate(name), (date_s, date_s))
 
 
 def _mount_overlays(command: JailCommand, unshared: set[str]) -> None:

@@ -72,7 +72,8 @@ class Timeline(msgspec.Struct, frozen=True, kw_only=True):
 
 class PeriodCount(msgspec.Struct, frozen=True, kw_only=True):
     """The jobs that were settled in one period, by final state. `voted` of them came to a vote, and `unanimous` of
-    those had no differing votes. `median_ms` is the completed jobs' time to a result, to two significant digits."""
+    those had no differing votes. `median_ms` is the completed jobs' time to a result, to two significant digits.
+    `checkpoints` of the `failed` jobs are segments of chains that have asked for another."""
 
     start_ms: int
     jobs: Small
@@ -85,6 +86,7 @@ class PeriodCount(msgspec.Struct, frozen=True, kw_only=True):
     unanimous: Small
     median_ms: int
     paid_micro: Micro
+    checkpoints: Small = 0
 
 
 class Counts(msgspec.Struct, frozen=True, kw_only=True):

@@ -9,7 +9,15 @@ from quorate.model.job import ELEMENTS_MAX, INPUT_BYTES_MAX
 from quorate.model.job_parts.dataset import DATA_FILES_MAX, DataFile
 from quorate.model.protocols import Since
 from quorate.model.runs.vote_patterns import NAMED_VOTE_PROTOCOL
-from quorate.model.runs.workspace import FILES_MAX, SEGMENT_PROTOCOL, FilePath, RunFiles, VoteOn
+from quorate.model.runs.workspace import (
+    FILES_MAX,
+    SEGMENT_PROTOCOL,
+    SYMLINK_PROTOCOL,
+    FilePath,
+    RunFiles,
+    Symlinks,
+    VoteOn,
+)
 from quorate.model.serialization.codec import Part, Value
 from quorate.model.units import MIB, Word
 
@@ -32,7 +40,7 @@ class Output(Value, frozen=True, tag="output"):
     is `no_match` if the guest has succeeded, but has left no file for the patterns in `unmatched`.
 
     For a segment of a chain, `files` also has the unchanged files of earlier segments, and `removed` has the sorted
-    paths of the other inputs that the run has deleted.
+    paths of the other inputs that the run has deleted. `symlinks` are the links that pass to the next segment.
     """
 
     size_max = 66 * MIB
@@ -44,6 +52,7 @@ class Output(Value, frozen=True, tag="output"):
     vote_on: Annotated[VoteOn, Since(NAMED_VOTE_PROTOCOL)] = ()
     unmatched: Annotated[VoteOn, Since(NAMED_VOTE_PROTOCOL)] = ()
     removed: Annotated[RemovedPaths, Since(SEGMENT_PROTOCOL)] = ()
+    symlinks: Annotated[Symlinks, Since(SYMLINK_PROTOCOL)] = ()
 
 
 class Log(Value, frozen=True, tag="log"):

@@ -46,7 +46,7 @@ def is_state(data: DataSet, segment: Segment | None) -> bool:
 
 def build_input_filter(segment: Segment, output: Output) -> Callable[[str], bool]:
     """Return a function that tells whether an input of this segment, given by its path, stays as it is in the next."""
-    state = set(list_state(output))
+    state = {*list_state(output), *(link.path for link in output.symlinks)}
     # An input can be in the way without being listed as removed, if the vote's patterns do not match it.
     folders = {folder for path in state for folder in list_folders_above(path)}
     gone = state.union(folders, segment.carried, filter(can_be_state, output.removed))
@@ -81,6 +81,7 @@ def next_input(given: RunInput, output: Output, state: DataSet | None) -> RunInp
         )
     try:
         following = replace(segment, number=segment.number + 1, carried=tuple(carried), digests=tuple(carried.values()))
+        following = replace(following, symlinks=output.symlinks)
         ordered = tuple(sorted(files, key=lambda file: file.path))
         result = replace(given, workspace=replace(workspace, files=ordered, data=tuple(sets), segment=following))
     except InvalidField as error:

@@ -27,11 +27,14 @@ SCRATCH_DEPTH_MAX = 200
 each level."""
 RESERVED_NAMES = ("dev", "resume", "tmp", "usr")
 """Names in the working directory that are reserved for the provider or a runtime."""
+KEEPABLE_NAMES = ("resume", "tmp")
 PACKAGES = ".packages/"
 """The directory of the packages that are sent with a script. Runtimes look for imports there."""
 RESUME_FILE = ".resume"
 """The name of `/resume`, where a guest saves its progress, in a stopped run's result and in the next run's input."""
 SEGMENT_PROTOCOL = 14
+SYMLINK_PROTOCOL = 15
+"""From this protocol on, a segment can pass on symbolic links, and directories with reserved names."""
 TEXTS_MAX = 1024  # strings in one list, such as the arguments
 TEXT_MAX = 32_768  # characters in one such string
 
@@ -39,6 +42,7 @@ FilePath: TypeAlias = Annotated[str, msgspec.Meta(max_length=PATH_BYTES_MAX)]
 Texts: TypeAlias = Annotated[
     tuple[Annotated[str, msgspec.Meta(max_length=TEXT_MAX)], ...], msgspec.Meta(max_length=TEXTS_MAX)
 ]
+KeptFolders: TypeAlias = Annotated[tuple[FilePath, ...], msgspec.Meta(max_length=len(KEEPABLE_NAMES))]
 VoteOn: TypeAlias = Annotated[
     tuple[Annotated[str, msgspec.Meta(max_length=PATTERN_CHARACTERS_MAX)], ...], msgspec.Meta(max_length=PATTERNS_MAX)
 ]
@@ -52,6 +56,23 @@ class RunFile(Part, frozen=True):
 
 
 RunFiles: TypeAlias = Annotated[tuple[RunFile, ...], msgspec.Meta(max_length=FILES_MAX)]
+
+
+class Symlink(Part, frozen=True):
+    """A symbolic link at `path` in the working directory of a program. `target` is its unchanged text."""
+
+    path: FilePath
+    target: FilePath
+
+
+Symlinks: TypeAlias = Annotated[tuple[Symlink, ...], msgspec.Meta(max_length=FILES_MAX)]
+
+
+def is_link_target(target: str) -> bool:
+    try:
+        return 0 < len(target.encode()) <= PATH_BYTES_MAX and "\0" not in target
+    except UnicodeEncodeError:
+        return False
 
 
 def files_bytes(files: Sequence[RunFile]) -> int:
@@ -103,16 +124,29 @@ def require_paths(paths: Sequence[str], field: str = "files") -> None:
 class Segment(Part, frozen=True):
     """A job's place in a chain, counted from 1. A run that ends with `exit_code` asks for another segment. `key` is the
     key of the chain's tags. `carried` has the paths of the inputs that earlier segments have written, in the order
-    of their last change. `digests` has the SHA-256 of each, by which the next change is recognized."""
+    of their last change. `digests` has the SHA-256 of each, by which the next change is recognized.
+
+    With `keeps_symlinks`, the result has the symbolic links that point within the state, and `symlinks` are those of
+    the segment before. A container also passes on its `kept_folders`, whose names are reserved."""
 
     number: Annotated[int, msgspec.Meta(ge=1, le=2**32)]
     exit_code: Annotated[int, msgspec.Meta(ge=1, le=255)]
     key: Bytes32
     carried: Annotated[tuple[FilePath, ...], msgspec.Meta(max_length=FILES_MAX)]
     digests: Annotated[tuple[Bytes32, ...], msgspec.Meta(max_length=FILES_MAX)]
+    keeps_symlinks: Annotated[bool, Since(SYMLINK_PROTOCOL)] = False
+    symlinks: Annotated[Symlinks, Since(SYMLINK_PROTOCOL)] = ()
+    kept_folders: Annotated[KeptFolders, Since(SYMLINK_PROTOCOL)] = ()
 
     def __post_init__(self) -> None:
-        """The paths of `carried` are relative and unique, and each has one digest."""
+        """The paths of `carried` are relative and unique, and each has one digest. No link is below `.packages`, and
+        its target has 1 to 1,024 bytes without NUL. The kept folders are `tmp` or `resume`."""
+        if any(f"{link.path}/".startswith(PACKAGES) or not is_link_target(link.target) for link in self.symlinks):
+            raise InvalidField("a segment has a symbolic link that is not valid", field="symlinks")
+        if others := [name for name in self.kept_folders if name not in KEEPABLE_NAMES]:
+            message = f"{others[0][:80]!r} is not one of the directories that a chain would lose"
+            fix = "omit it; other directories in the working directory pass to the next segment anyway"
+            raise InvalidField(message, field="keep-dir", limit=" or ".join(KEEPABLE_NAMES), fix=fix)
         require_paths(sorted(self.carried), "carried")
         if len(self.digests) != len(self.carried):
             raise InvalidField("a segment must have one digest for each carried file", field="digests")
@@ -137,11 +171,15 @@ class Workspace(Part, frozen=True):
     def __post_init__(self) -> None:
         """The paths of `files` are relative, sorted and unique. Each entry of `environment` has a name and `=`. No
         string has a NUL byte. The data sets have at most 20,000 files together, each with a unique path.
-        The patterns follow docs/spec/named-votes.md."""
+        The patterns follow docs/spec/named-votes.md. No file or link lies at or below the path of a segment's link."""
         require_patterns(self.vote_on)
         require_paths([file.path for file in self.files])
         if self.data:
             _require_data(self)
+        if self.segment and self.segment.symlinks:  # a provider would otherwise write a file through a link
+            in_data = (file for data in self.data for file in data.visible_files)
+            paths = [*(file.path for file in self.files), *(file.path for file in in_data)]
+            require_paths(sorted([*paths, *(link.path for link in self.segment.symlinks)]), "symlinks")
         if "\0" in self.name:
             raise InvalidField("the program's name contains a NUL byte", field="name")
         for entry in self.environment:

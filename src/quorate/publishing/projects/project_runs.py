@@ -168,7 +168,7 @@ class Project:
             old = set(filter(self.record.is_own_file, self.record.state.files)).difference(recorded)
             request = dataclasses.replace(request, recorded=recorded, old_results=old)
         if array := self._choices.array:  # Unlike `--file`, a pattern gives no consent to publish these files.
-            request = dataclasses.replace(request, files=(*request.files, *array.inputs))
+            request = dataclasses.replace(request, files=(*request.files, *array.files))
         draft = self._redraft(request, allowance.budget_micro if allowance else None)
         self._choices.on_drafted(draft)
         check_links(self.record, request, draft, self.runner)

@@ -569,6 +569,7 @@ def draw_sample(run: RecipeRun, count: int) -> tuple[RecipeRun, tuple[str, ...]]
     sample = StepArray(
         seeds=tuple(array.seeds[index] for index in drawn if array.seeds),
         inputs=tuple(array.inputs[index] for index in drawn if array.inputs),
+        rows=tuple(array.rows[index] for index in drawn if array.rows),
     )
     settings = run.recipe.runtime.settings
     first, *later = settings.steps

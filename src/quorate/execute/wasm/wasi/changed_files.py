@@ -1,37 +1,50 @@
 """Finds the files that a run returns: those in the working directory that are new or whose content has changed.
 
 A result holds only paths and bytes, so it omits removed files, empty directories, timestamps and symbolic links. A
-segment of a chain also returns the unchanged files of earlier segments, and names the inputs that it has removed.
+segment of a chain also returns the unchanged files of earlier segments and the links to them, and names the inputs
+that it has removed.
 """
 
 from __future__ import annotations
 
 import ast
 from collections.abc import Iterator
+from typing import NamedTuple
 
 from quorate.execute.engine import Task
+from quorate.execute.segment_symlinks import select_symlinks
 from quorate.execute.wasm.wasi.inodes import FileInode, FolderInode, Inode, LinkInode
 from quorate.execute.wasm.wasi.meter import GuestStopped
 from quorate.execute.wasm.wasi.tree import STARTER_PATH, FileTree
 from quorate.model.runs.trap import RunStatus
-from quorate.model.runs.workspace import FILES_MAX, PATH_BYTES_MAX, RunFile, path_problem
+from quorate.model.runs.workspace import FILES_MAX, PATH_BYTES_MAX, RunFile, Symlink, path_problem
 
 
-def changed_files(
-    tree: FileTree, task: Task, printed_bytes: int, top: FolderInode | None = None
-) -> tuple[tuple[RunFile, ...], str]:
-    """Return the files that are new or changed, sorted by path, and a log line about omitted links. Read-only (`fixed`)
-    files never count. `top` is the working directory, if that is not the root. Raises GuestStopped above a limit."""
+class ChangedFiles(NamedTuple):
+    """The files of a result, the links that a segment passes on, and a log line about the other links."""
+
+    files: tuple[RunFile, ...]
+    symlinks: tuple[Symlink, ...]
+    remark: str
+
+
+def changed_files(tree: FileTree, task: Task, printed_bytes: int, top: FolderInode | None = None) -> ChangedFiles:
+    """Return the files that are new or changed, sorted by path. Read-only (`fixed`) files never count.
+
+    `top` is the working directory, if that is not the root. Raises GuestStopped above a limit."""
     carried = set(task.workspace.segment.carried if task.workspace.segment else ())
     sent = {file.path: file.content for file in task.workspace.files if file.path not in carried}
     found: dict[str, FileInode] = {}
-    link = ""
+    targets: dict[str, str] = {}
+    inputs = []
     for path, inode in _leaves(tree, top):
         if isinstance(inode, LinkInode):
-            link = link or path
+            targets[path] = inode.target.decode(errors="surrogateescape")
         elif isinstance(inode, FileInode) and not inode.fixed and not _has_content(inode, sent.get(path)):
             _require_returnable(path, len(found))
             found[path] = inode
+        else:
+            inputs.append(path)
     # Check the sizes before reading, because a file with many hard links would be copied once for each.
     size = printed_bytes + sum(len(path.encode()) + file.size for path, file in found.items())
     if size > task.limits.output_bytes:
@@ -41,8 +54,14 @@ def changed_files(
             f"output and new files have {size:,} bytes, and may have {task.limits.output_bytes:,}; "
             f"the largest file is {_quote(largest)}; files under /tmp do not count",
         )
+    segment = task.workspace.segment
+    symlinks = select_symlinks(targets, found, inputs) if segment and segment.keeps_symlinks else ()
+    for passing in symlinks:
+        del targets[passing.path]
+    link = next(iter(targets), "")
     remark = link and f"symbolic links such as {_quote(link)} do not come back; write a copy instead"
-    return tuple(RunFile(path=path, content=found[path].read(0, found[path].size)) for path in sorted(found)), remark
+    files = tuple(RunFile(path=path, content=found[path].read(0, found[path].size)) for path in sorted(found))
+    return ChangedFiles(files, symlinks, remark)
 
 
 def list_missing_inputs(tree: FileTree, task: Task) -> tuple[str, ...]:

@@ -15,7 +15,7 @@ from quorate.execute.wasm.wasi.streams import GuestListener, GuestStreams
 from quorate.execute.wasm.wasi.tree import FileTree
 from quorate.model.runs.segments import asks_for_next
 from quorate.model.runs.trap import FAILURES, RunStatus
-from quorate.model.runs.workspace import RunFile
+from quorate.model.runs.workspace import RunFile, Symlinks
 
 
 class WasiSession:
@@ -88,6 +88,7 @@ class WasiSession:
         status, exit_code, streams = ended.status, ended.exit_code, self.streams
         files: tuple[RunFile, ...] = ()
         removed: tuple[str, ...] = ()
+        symlinks: Symlinks = ()
         remark = ""
         segment = self.task.workspace.segment
         if status is RunStatus.OUT_OF_FUEL and self.task.limits.returns_files_at_limit:
@@ -95,7 +96,7 @@ class WasiSession:
         elif (self.tree.changed or segment) and status in (RunStatus.SUCCESS, RunStatus.NONZERO_EXIT):
             try:
                 missing = self._list_missing_inputs() if segment else ()
-                files, remark = changed_files(self.tree, self.task, len(streams.output))
+                files, symlinks, remark = changed_files(self.tree, self.task, len(streams.output))
                 removed = missing
             except GuestStopped as stop:
                 self.hint = stop.reason
@@ -109,14 +110,15 @@ class WasiSession:
         self.tree.forget()
         self.descriptors.forget()
         output = b"" if status in FAILURES or status is RunStatus.OUTPUT_LIMIT else bytes(streams.output)
-        return RunEnd(status, ended.fuel_used, output, bytes(streams.log), exit_code, files=files, removed=removed)
+        log = bytes(streams.log)
+        return RunEnd(status, ended.fuel_used, output, log, exit_code, files=files, removed=removed, symlinks=symlinks)
 
     def _collect_at_limit(self) -> tuple[RunFile, ...]:
         """Return the files of a run whose fuel has run out, or none if a result cannot have them."""
         self.meter.fuel_left = FUEL_MAX  # as in `_list_missing_inputs`
         try:
             top = find_moved_folder(self.tree, self.task)
-            return changed_files(self.tree, self.task, len(self.streams.output), top)[0]
+            return changed_files(self.tree, self.task, len(self.streams.output), top).files
         except GuestStopped as stop:  # The status must stay the one that a jury would find.
             self.hint = stop.reason
             return ()

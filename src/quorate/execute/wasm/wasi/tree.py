@@ -212,6 +212,11 @@ class FileTree:
         for file in self._workspace.files:
             if file is not saved:
                 self._place(file.path.encode(), FileInode(HeldContent(file.content)), fixed=False)
+        if segment := self._workspace.segment:
+            for link in segment.symlinks:
+                linked = LinkInode(link.target.encode())
+                self._place(link.path.encode(), linked, fixed=False)
+                linked.hold(self._meter, linked.size)
         if list_carried(self._workspace):
             paths = [file.path for file in self._workspace.files]
             paths += [file.path for data in self._workspace.data for file in data.visible_files]

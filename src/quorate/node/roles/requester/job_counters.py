@@ -41,7 +41,17 @@ class Sums(msgspec.Struct, array_like=True):
         times, counted = sorted(self.took_ms), Counter(self.counted)
         cumulative = zip(times, accumulate(self.took_ms[time] for time in times), strict=True)
         median_ms = next((time for time, count in cumulative if 2 * count >= counted["completed"]), 0)
-        names = ("jobs", "completed", "failed", "timed_out", "cancelled", "rejected", "voted", "unanimous")
+        names = (
+            "jobs",
+            "completed",
+            "failed",
+            "timed_out",
+            "cancelled",
+            "rejected",
+            "voted",
+            "unanimous",
+            "checkpoints",
+        )
         paid = MicroCredits(counted["paid_micro"])
         return PeriodCount(start_ms=start_ms, median_ms=median_ms, paid_micro=paid, **{n: counted[n] for n in names})
 
@@ -52,6 +62,8 @@ def sums_of(state: JobState) -> Sums:
     took_ms, settled = max(0, state.ended_ms - state.submitted_ms), state.settled
     counted = {"jobs": 1, state.state: 1, "voted": int(bool(votes)), "unanimous": int(len(votes) == 1)}
     counted["paid_micro"] = settled.paid_micro if settled else 0
+    if state.accepted and state.accepted.link and state.accepted.link.next:
+        counted["checkpoints"] = 1
     return Sums(counted, {round(took_ms, 2 - len(str(took_ms))): 1} if state.state == "completed" else {})
 
 

@@ -1,0 +1,69 @@
+"""Which symbolic links pass to the next segment, and that none can make a provider write outside a job."""
+
+from __future__ import annotations
+
+import dataclasses
+
+import pytest
+from msgspec.structs import replace
+from tests.unit.model.test_segments import KEY, data_set, draft_of, ended, given_with
+
+from quorate.client.drafting.segment_drafts import draft_first_segment, fit_to_protocol
+from quorate.errors import InvalidField, OtherVersion
+from quorate.execute.segment_symlinks import select_symlinks
+from quorate.model.runs.segments import next_input
+from quorate.model.runs.workspace import RunFile, RunInput, Symlink
+from quorate.model.serialization.codec import decode, encode
+from quorate.privacy.claims import build_output
+
+
+def select(targets: dict[str, str], vote_on: tuple[str, ...] = ()) -> list[str]:
+    written = ["out/3.ckpt", "log", ".outside/0/tmp/a", ".packages/record"]
+    return [link.path for link in select_symlinks(targets, written, ["input"], vote_on, ["", "/work"])]
+
+
+@pytest.mark.parametrize("target", ["3.ckpt", "./3.ckpt", "../input", "/work/log", "../out/", "..", "../tmp/a"])
+def test_a_link_within_the_state_passes(target):
+    assert select({"out/last": target}) == ["out/last"]
+
+
+@pytest.mark.parametrize(
+    "target", ["4.ckpt", "last", "../../log", "/log", "/worklog", "/etc/passwd", "../.packages/record", "\udc80"]
+)
+def test_a_link_to_anything_else_does_not(target):
+    assert select({"out/last": target}) == []
+
+
+def test_a_link_may_lead_through_another_but_not_in_a_circle():
+    assert select({"a": "b", "b": "log", "c": "d", "d": "c"}) == ["a", "b"]
+
+
+def test_with_patterns_both_the_link_and_its_file_must_be_voted_on():
+    assert select({"out/last": "3.ckpt", "out/log": "../log", "best": "out/3.ckpt"}, ("out/*",)) == ["out/last"]
+
+
+def test_a_link_takes_the_place_of_inputs_and_is_in_the_next_input():
+    link = Symlink("model", "epoch1")
+    output = build_output(ended(RunFile("epoch1", b"1"), symlinks=(link,)))
+    following = next_input(given_with(RunFile("model/old", b"")), output, None).workspace
+    assert ([file.path for file in following.files], following.segment.symlinks) == (["epoch1"], (link,))
+
+
+@pytest.mark.parametrize(
+    "paths", [["a"], ["a/b"], ["a/b/c"], ["big"], ["x", "x/y"], ["../x"], [".packages"], ["tmp/x"]]
+)
+def test_no_input_has_a_link_through_which_a_provider_would_write(paths):
+    workspace = given_with(RunFile("a/b", b""), data=(data_set("big/part"),)).workspace
+    with pytest.raises(InvalidField):
+        replace(workspace, segment=replace(workspace.segment, symlinks=tuple(Symlink(path, "/etc") for path in paths)))
+
+
+def test_on_an_older_network_a_chain_has_the_input_of_its_release_or_is_refused():
+    draft = draft_of()
+    first = draft_first_segment(draft, 85, KEY, keeps_symlinks=True)
+    assert fit_to_protocol(first, 15).input == first.input
+    assert fit_to_protocol(first, 14).input == draft_first_segment(draft, 85, KEY).input != first.input
+    given = decode(first.input, RunInput)
+    keeping = replace(given.workspace, segment=replace(given.workspace.segment, kept_folders=("tmp",)))
+    with pytest.raises(OtherVersion, match="--keep-dir needs protocol 15"):
+        fit_to_protocol(dataclasses.replace(first, input=encode(replace(given, workspace=keeping))), 14)
