@@ -82,11 +82,6 @@ def is_overtaken(job: JobView) -> bool:
     return job.error == StateConflict.__name__
 
 
-def is_checkpoint(job: JobView) -> bool:
-    """Return whether the job is a segment that has asked for another. Its state is `failed`, as for any exit code."""
-    return job.doing.endswith("at a checkpoint")
-
-
 def waits_for_key(job: JobView) -> bool:
     return job.needs_wraps and job.elapsed_ms > KEY_LATE_MS and job.input_media != OWNERS_MEDIA
 
@@ -98,7 +93,7 @@ def tone(job: JobView) -> Tone:
         return "bad"
     if job.check in ("wrong", "doubted") or job.runs_failed:
         return "warn"
-    if is_overtaken(job) or is_checkpoint(job) or job.has_uncounted_runs:
+    if is_overtaken(job) or job.is_checkpoint or job.has_uncounted_runs:
         return "plain"
     return "bad" if job.state in WENT_WRONG else "good" if job.state == "completed" else "plain"
 
@@ -115,7 +110,7 @@ def state(job: JobView) -> str:
 
 def headline(job: JobView, caps: JobLimits, error: str = "") -> Headline:
     """Return the job's headline. `error` is the program's own error message. It is private, so lists omit it."""
-    if is_checkpoint(job):
+    if job.is_checkpoint:
         return Headline(tone(job), sentence(job.doing).removesuffix("."), "Its chain goes on from its files.")
     if error and job.program_failed and job.outcome == "nonzero_exit":
         return Headline(tone(job), "The script failed" if is_script(job) else "The program failed", error)

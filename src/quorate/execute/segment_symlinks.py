@@ -27,7 +27,7 @@ def select_symlinks(
     """Return those of the links that point to something which the next segment has too, sorted by path.
 
     `targets` has the target of each link by its path. `written` are the files of the result, and `inputs` those that
-    the run has left in place. `roots` are the absolute paths at which the program has seen its working directory.
+    the next segment gets again. `roots` are the absolute paths at which the program has seen its working directory.
     """
     if len(targets) > FILES_MAX:
         return ()
@@ -48,13 +48,21 @@ def select_symlinks(
         if passes(path) and is_link_target(target)
     }
     selected: list[str] = []
+    followed: dict[str, str] = {}
     for _ in range(HOPS_MAX):
-        found = [path for path, destination in waiting.items() if destination in present]
-        selected += found
-        for path in found:
-            del waiting[path]
+        waiting = {path: _follow_directory_link(destination, followed) for path, destination in waiting.items()}
+        for path in [path for path, destination in waiting.items() if destination in present]:
+            selected.append(path)
+            destination = waiting.pop(path)
+            followed[name_of(path)] = followed.get(destination, destination)
             present.update((name_of(path), *list_folders_above(name_of(path))))
     return tuple(Symlink(path, targets[path]) for path in sorted(selected))
+
+
+def _follow_directory_link(destination: str, followed: Mapping[str, str]) -> str:
+    """Return the destination without a link among its directories. `followed` has what each selected link leads to."""
+    link = next((folder for folder in list_folders_above(destination) if folder in followed), None)
+    return destination if link is None else posixpath.normpath(followed[link] + destination[len(link) :])
 
 
 def _find_destination(path: str, target: str, roots: Sequence[str]) -> str:

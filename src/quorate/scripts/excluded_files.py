@@ -100,8 +100,11 @@ def match_files(pattern: str) -> Iterator[str]:
 
 
 def _is_index(file: Path) -> bool:
-    """Return whether the file is the index of a batch, which `--each '*.csv'` would otherwise take for an input."""
-    if not re.fullmatch(r"elements(\.[0-9]+)?\.csv", file.name) or not os.access(file, os.R_OK):
+    """Return whether the file is the index of a batch, which must not become an input by a pattern like `*.csv`.
+
+    The same command would then have other inputs, and pay for all of its runs again.
+    """
+    if not re.fullmatch(r"elements(\.[0-9]+)?\.csv", file.name) or not (file.is_file() and os.access(file, os.R_OK)):
         return False
     with file.open(encoding="utf-8-sig", errors="replace") as text:
         return text.read(100).startswith(",".join(INDEX_COLUMNS))
@@ -110,7 +113,8 @@ def _is_index(file: Path) -> bool:
 def is_left_out(path: Path, within: Path) -> bool:
     """Return whether Quorate leaves out a file or a directory when it sends the directory that contains it.
 
-    It leaves out keys and credentials, the directories of tools, and unchecked or unfinished results.
+    It leaves out keys and credentials, the directories of tools, unchecked or unfinished results, and the index of
+    a batch.
 
     Args:
         path: The file or directory. It is judged by its name and, for settings and keys, by its content.
@@ -231,7 +235,7 @@ class Sieve:
         is_withheld = source.name in _SECRET_FOLDERS or UNCHECKED_FOLDERS.fullmatch(source.name)
         if is_folder and (is_withheld or is_tool_directory(source, keeps_packages=self.keeps_packages)):
             self.left_out.append(f"{source}/")
-        elif not is_folder and is_secret(source, within):
+        elif not is_folder and (is_secret(source, within) or _is_index(source)):
             self.left_out.append(str(source))
         else:
             if not is_folder and _is_code(source) and _has_password_near_start(source):

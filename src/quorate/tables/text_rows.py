@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from pathlib import Path
 from typing import NamedTuple
 
@@ -16,9 +17,6 @@ from quorate.tables.selection import mark_rows, offer_skipping
 from quorate.tables.source import rows_in_words
 from quorate.tables.spelling import STORED
 
-LAYOUT_OPTIONS = ("separator", "quotes", "header_row", "encoding", "sheet", "rows", "skip_rows", "uneven")
-"""The reading options that say where the cells are. The others are about numbers."""
-
 
 class TextRows(NamedTuple):
     """The cells of each row by its number in a spreadsheet. `form` says how the file was read."""
@@ -28,12 +26,15 @@ class TextRows(NamedTuple):
     form: str
 
 
-def read_text_rows(path: Path, options: ReadingOptions, rows_max: int) -> TextRows:
-    """Read the rows that are not empty. Raises BadTable if it is unclear which rows are data, and TooLarge."""
+def read_text_rows(path: Path, options: ReadingOptions, rows_max: int, offered: Collection[str]) -> TextRows:
+    """Read the rows that are not empty. Raises BadTable if it is unclear which rows are data, and TooLarge.
+
+    An error suggests only the `offered` options.
+    """
     try:
         source = source_of(path, options)
     except UnclearTable as error:
-        choices = [choice for choice in error.choices if set(choice.options) <= set(LAYOUT_OPTIONS)]
+        choices = [choice for choice in error.choices if set(choice.options) <= set(offered)]
         if len(choices) == len(error.choices):
             raise
         raise UnclearTable(error.message, field=error.field, choices=choices, repair="correct the row") from None

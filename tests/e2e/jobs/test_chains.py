@@ -20,7 +20,6 @@ from quorate.api.error_codes import exit_code
 from quorate.client.batches.records import find_batch, list_batches
 from quorate.client.chains import local_chains
 from quorate.client.chains.rules import LOST_STATE
-from quorate.dashboard import job_labels
 from quorate.node.deployment.configs import Switches
 from quorate.receipt.chain import verify_chain
 
@@ -334,6 +333,6 @@ def test_a_running_chain_shows_its_segments_and_output_and_gives_its_state(typed
     assert folder.name == f"segment-{(folder / 'step.txt').read_text()}"
     assert not find_batch(name).read_progress().is_over
     assert client.counts(per="minute", last=60).total.checkpoints > checkpoints
-    assert job_labels.is_checkpoint(client.status(first["job"]))
+    assert client.status(first["job"]).is_checkpoint
     typed(f"cancel {name}")
     assert "step 2\n" in typed(f"logs -f {name}", errors.JobCancelled).out

@@ -95,6 +95,32 @@ def test_a_container_gets_its_seed_and_only_the_file_that_the_seed_names(typed):
     write({"in/1.txt": "one", "in/2.txt": "two"})
     finish(typed, f"--seeds 1-2 {CONTAINER} sh -c 'echo $SLURM_ARRAY_TASK_ID in/*; cat $1' sh in/{{}}.txt")
     assert Path("elements/2/printed-output.txt").read_text() == "2 in/2.txt\ntwo"
+    batch = finish(typed, f"--seeds 1 {CONTAINER} sh -c 'cat in/$SLURM_ARRAY_TASK_ID.txt; echo done'")
+    assert "seed 1: the run has succeeded, but its log says: cat:" in " ".join(typed(f"result {batch}").err.split())
+
+
+def test_a_script_may_choose_its_file_by_its_variable_and_the_index_is_none_of_its_inputs(typed):
+    source = "import glob, os\ntask = os.environ['SLURM_ARRAY_TASK_ID']\n"
+    write({"pick.py": source + "print(open(f'{task}.in').read(), glob.glob('*.csv'))\n", "ref.csv": "r"})
+    write({"1.in": "one", "2.in": "two"})
+    line = "--send-needed --proof trust --seeds 1-2 pick.py"
+    assert "such as {}.in" in " ".join(typed(f"submit {line}", errors.UnsentFiles).err.split())
+    batch = finish(typed, f"{line} {{}}.in")
+    assert Path("elements/2/printed-output.txt").read_text() == "two ['ref.csv']\n"
+    assert f"batch {batch}: 0 runs of 2" in typed(f"submit {line} {{}}.in").err
+    typed(f"status {batch} --watch")
+    assert finish(typed, f"--force {line} {{}}.in") == batch
+
+
+def test_a_withheld_table_goes_neither_to_providers_nor_into_a_bundle(typed):
+    write({"t.csv": "name\nprivate\n", "echo.py": "import sys\nprint(sys.argv[1:])\n"})
+    line = "--each-row t.csv echo.py {name} --encoding latin1"
+    typed(f"run --bundle made.zip --withhold t.csv {line}", errors.PolicyRefused)
+    write({"quorate.toml": 'withhold = ["t.csv"]\n'})
+    for command in ("run --bundle made.zip", "run --away", "submit"):
+        typed(f"{command} {line}", errors.PolicyRefused)
+    typed(f"run {line}")
+    assert Path("elements/private/printed-output.txt").read_text() == "['private', '--encoding', 'latin1']\n"
 
 
 def test_each_row_gets_its_cells_and_files_and_a_changed_table_repeats_no_finished_run(typed):

@@ -80,6 +80,8 @@ def test_a_workbook_gives_its_cells_as_text():
         ("name,rate\na ,1\n", (), "white space"),
         ("name,rate\na,1\nb\nc,3\n", (), "row 3"),
         ("name,rate\na,1\nb,2,3\nc,3\n", (), "row 3"),
+        ("a,b\n1,23\n12,3\n", ("{a}{b}",), "rows 2 and 3 give the same command"),
+        ("a,b\nrun.sh,x\n-c,echo\n", ("sh", "{a}", "{b}"), "would be run as code"),
         (CLEAN, ("plain",), "no placeholder"),
         (CLEAN, ("{}",), "no column {}"),
         ("1,a\n2,b\n3,c\n", ("{1}",), "--header-row 0"),
@@ -112,16 +114,19 @@ def test_the_directory_of_a_row_depends_on_no_other_row_and_stays_in_its_place()
 
 @needs_tables
 def test_a_run_gets_the_files_that_its_cells_and_its_arguments_name():
-    write(dict.fromkeys(["in/a.fq", "in/b.fq", "a.idx", "more/x", "more/y/z", "ref.fa"], "x"))
+    write(dict.fromkeys(["in/a.fq", "in/b.fq", "a.idx", "more/x", "more/y/z", "ref.fa", "in/c.fq/part"], "x"))
     table = "name,extra\na,./a.idx\nb,more\nc,.\nd,/tmp\ne,ref.fa\n"
     runs = list_runs(table, "--reads=in/{name}.fq", file=("ref.fa",))
-    assert list_files(runs) == [["a.idx", "in/a.fq"], ["in/b.fq", "more/x", "more/y/z"], [], [], []]
+    assert list_files(runs) == [["a.idx", "in/a.fq"], ["in/b.fq", "more/x", "more/y/z"], ["in/c.fq/part"], [], []]
 
 
 @needs_tables
-@pytest.mark.parametrize("cell", ["../outside.txt", "ABSOLUTE", "link.txt", ".env", "id_rsa", "../project"])
+@pytest.mark.parametrize(
+    "cell", ["../outside.txt", "ABSOLUTE", "link.txt", ".env", "id_rsa", "../project", "alias", "-n"]
+)
 def test_a_cell_cannot_send_a_file_from_outside_or_a_secret(cell):
-    write({"../outside.txt": "x", ".env": "x", "id_rsa": "x"})
+    write({"../outside.txt": "x", ".env": "x", "id_rsa": "x", ".hidden/a": "x", "-n": "x"})
+    Path("alias").symlink_to(".hidden")
     Path("link.txt").symlink_to("../outside.txt")
     with pytest.raises((errors.InvalidField, errors.PolicyRefused), match="for row 2"):
         list_runs(f"name,rate\n{cell.replace('ABSOLUTE', str(Path('../outside.txt').resolve()))},1\n")
@@ -138,7 +143,11 @@ def test_a_cell_stays_text_and_doubled_braces_are_plain():
         ("env A=1 /bin/bash -euo pipefail -c {x}", True),
         ("bash -c -e {x}", True),
         ("python3 -c {x}", True),
-        ("Rscript -e {x}", True),
+        ("Rscript -e library(a) -e {x}", True),
+        ("bash --rcfile rc.sh -c {x}", True),
+        ("python -W ignore -c {x}", True),
+        ("julia -t 4 --eval={x}", True),
+        ("Rscript -e f(commandArgs()) {x}", False),
         ("sh -c ${{1}} sh {x}", False),
         ("sh -e align.sh -c {x}", False),
         ("python3 -m tool -c {x}", False),
@@ -162,6 +171,7 @@ def test_seeds_are_limited_and_named_once():
 def test_the_index_has_no_formula_and_keeps_numbers():
     cells = ["=1+1", "@SUM(A1)", "-2+3", "a;=cmd|x", "\t+A1", "-0.5", "007", "é"]
     rows = [IndexRow("row 2", "failed", "a", 1_500_000, cells, "", "=HYPERLINK()")]
+    Path("elements/a").mkdir(parents=True)
     path = write_index(Path("elements"), ["state", "=A1", *"abcdef"], rows)
     header, row = csv.reader(path.read_text("utf-8-sig").splitlines())
     assert header[:6] == ["run", "state", "directory", "credits", "state (table)", "'=A1"]
@@ -169,6 +179,12 @@ def test_the_index_has_no_formula_and_keeps_numbers():
         *("elements/a", "1.500000", "'=1+1", "'@SUM(A1)", "'-2+3", "a;'=cmd|x", "\t'+A1", "-0.5", "007", "é"),
         *("", "'=HYPERLINK()"),
     ]
+
+
+def test_an_earlier_batch_leaves_the_index_of_a_later_command():
+    path = write_index(Path("elements"), ["later"], [])
+    assert write_index(Path("elements"), ["earlier"], [], path.stat().st_mtime_ns - 1) is None
+    assert write_index(Path("elements"), ["later"], [], 0) == path
 
 
 def test_the_index_replaces_only_itself():

@@ -36,6 +36,12 @@ def test_a_link_to_anything_else_does_not(target):
 
 def test_a_link_may_lead_through_another_but_not_in_a_circle():
     assert select({"a": "b", "b": "log", "c": "d", "d": "c"}) == ["a", "b"]
+    assert select({"cur": "out", "now": "cur", "last": "now/3.ckpt", "lost": "cur/4.ckpt"}) == ["cur", "last", "now"]
+
+
+def test_a_segment_keeps_only_the_reserved_directories_that_are_meant_for_it():
+    with pytest.raises(InvalidField, match="resume or tmp"):
+        replace(given_with().workspace.segment, kept_folders=("usr",))
 
 
 def test_with_patterns_both_the_link_and_its_file_must_be_voted_on():

@@ -75,7 +75,7 @@ def start_run(
     if wanted.each_row:
         from quorate.cli.jobs.sweep_options import read_row_array  # slow import
 
-        rows = read_row_array(wanted.each_row, [steps[0], *request.arguments], dataclasses.replace(options, arg=()))
+        rows = read_row_array([steps[0], *request.arguments], dataclasses.replace(options, arg=()), wanted)
         files.require_sent(rows.files, "each-row", "for an element")
         hosted["rows"] = msgspec.to_builtins(rows)
     with tempfile.NamedTemporaryFile(buffering=0) as given:

@@ -5,8 +5,9 @@ from __future__ import annotations
 import re
 import sys
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, get_args
 
@@ -280,11 +281,16 @@ def show_result(batch: Batch, *, is_json: bool) -> int:
 
 
 def update_index(batch: Batch) -> Path | None:
-    """Write the index of a batch that is over, and return its path. A failure is only noted: the results are saved."""
+    """Write the index of a batch that is over, and return its path."""
     from quorate.client.each.results_index import write_batch_index  # slow imports, which `list` does not need
 
+    return try_writing_index(partial(write_batch_index, batch))
+
+
+def try_writing_index(write: Callable[[], Path | None]) -> Path | None:
+    """Return the path of the index. A failure is only noted, because the results themselves are saved."""
     try:
-        return write_batch_index(batch)
+        return write()
     except errors.WorldError as error:
         render.note_field("note", render.printable(f"the index of the runs was not written: {error.message}"))
         return None

@@ -121,7 +121,7 @@ def _read_array(words: Sequence[str], options: JobOptions, result_options: RunRe
     from quorate.cli.jobs.sweep_options import read_row_array  # slow import
 
     require_compatible(list_typed(result_options))  # the saved command may have --seeds or --each
-    return read_row_array(result_options.each_row, words, options)
+    return read_row_array(words, options, result_options)
 
 
 @foreground.interrupt_on_termination()

@@ -62,7 +62,7 @@ from quorate.crypto.digests import digest
 def run_chains(words: Sequence[str], options: JobOptions, results: RunResultOptions, output: OutputOptions) -> int:
     """Run a chain for each file or row at providers, and wait for them."""
     if results.exit_code:
-        message = "--exit-code cannot be used with chains for --each at providers"
+        message = "--exit-code cannot be used with several chains at providers"
         raise errors.ContradictoryOptions(message, field="exit-code", fix="omit --exit-code")
     wanted = BatchOptions(
         each=results.each or None, each_row=results.each_row or None, out=results.out, force=results.force

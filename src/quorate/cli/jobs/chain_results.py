@@ -170,7 +170,7 @@ def _save_while_running(batch: Batch, progress: BatchProgress, where: Destinatio
     if not output.json:
         batch_commands.print_notes(batch, progress.notes)
     refutation = batch_commands.warn_of_refuted_segment(batch)
-    saved = _save_states(batch, where.folder, output)
+    saved = _save_states(batch, where.folder, output, is_running=True)
     if not saved:
         fix = f"see quorate status {batch.id}, and try again later"
         raise errors.NotFinished("no unfinished chain has a state yet", field="job", fix=fix)
@@ -197,7 +197,7 @@ def _name_runs(batch: Batch) -> list[tuple[BatchRun, str]]:
     return list(zip(runs, list_result_folders(batch), strict=True))
 
 
-def _save_states(batch: Batch, out: Path | None, output: OutputOptions) -> list[SavedFile]:
+def _save_states(batch: Batch, out: Path | None, output: OutputOptions, *, is_running: bool = False) -> list[SavedFile]:
     """Save the states of the unfinished chains. By default they go into a directory that no later job takes for an
     input, because the same command would then begin a new chain."""
     saved = []
@@ -215,7 +215,9 @@ def _save_states(batch: Batch, out: Path | None, output: OutputOptions) -> list[
         files = list_contents(state.element.files)
         if not output.json:
             batch_commands.print_notes(batch, state.list_notes())
-        folder = out / name if out else Path(f"unfinished-{batch.id}", name, f"segment-{latest.number}")
+        folder = Path(out or f"unfinished-{batch.id}", name, f"segment-{latest.number}")
+        if out and not is_running:  # while it runs, the states of several segments would mix there
+            folder = out / name
         save = partial(save_files, files, folder)
         saved += foreground.run(partial(save_with_progress, files, save, json=output.json))
     return saved
@@ -230,7 +232,7 @@ def write_receipts(batch: Batch, out: Path | None, output: OutputOptions) -> int
     is_single = batch.read_order().kind is BatchKind.CHAIN
     if str(out) == "-":
         if not is_single:
-            raise errors.InvalidField("each file has its own receipt", field="out", fix="pass --out a directory")
+            raise errors.InvalidField("each run has its own receipt", field="out", fix="pass --out a directory")
         render.say_bytes(b"".join(encode_chain(chains[0][0].read_receipts())))
         return 0
     out = out or (RECEIPT if is_single else RECEIPTS)

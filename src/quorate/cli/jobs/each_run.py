@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 
 from quorate import errors
 from quorate.cli.jobs import run_summary
+from quorate.cli.jobs.batch_commands import try_writing_index
 from quorate.cli.jobs.job_draft import draft_request, request_of, with_options
 from quorate.cli.jobs.named_files import find_overlap, list_module_inputs, refuse_withheld
 from quorate.cli.jobs.result_output import Destination, destination, ended, saved_as_data
@@ -73,7 +74,7 @@ def run_each(
     began = time.monotonic()
     with run_summary.holding_notes():
         sources = RunSources(each=result_options.each or None, each_row=result_options.each_row)
-        runs, sweep = find_runs(sources, words, options, folder)
+        runs, sweep = find_runs(sources, words, options, folder, here=here)
         drafts = draft_each(runs, words, options, folder, here)
     with open_results(drafts, where.folder) as results:
         is_forced = result_options.force
@@ -105,8 +106,8 @@ def _write_index(folder: Path, sweep: Sweep, results: FileResults, output: Outpu
         _, error, job = results.endings.get(place, Ending(None, None))
         state, message = ("failed", error.message) if error else ("done", "")
         rows.append(IndexRow(run.name, state, run.folder, results.prices_micro.get(place), run.cells, job, message))
-    index = write_index(folder, sweep.columns, rows)
-    if not output.json:
+    index = try_writing_index(partial(write_index, folder, sweep.columns, rows))
+    if index and not output.json:
         render.note_field("index", f"{index} lists each row with its directory")
 
 
@@ -132,7 +133,7 @@ def _build_request(runs: Sequence[EachRun], words: Sequence[str], options: JobOp
     program = request.program
     is_script = not request.container and is_step(program, request.arguments)
     is_other = not is_script and (is_function(program) or is_model(program))
-    option = "seeds" if runs[0].seed is not None else "each-row" if runs[0].is_of_sweep else "each"
+    option = runs[0].option
     if not request.container and (is_other or is_contract(Path(program))):
         message = f"--{option} runs scripts, WebAssembly commands and containers, and {program} is none of these"
         raise errors.InvalidField(message, field=option, fix="check the program's name, or run it in a loop")
@@ -163,7 +164,7 @@ def draft_each(
     asked = request
     if is_script and has_consent and request.needed == "ask":
         request = dataclasses.replace(request, needed="send")
-    if runs[0].is_of_sweep and not is_script and request.needed == "send":  # here it only covers the runs' own files
+    if runs[0].sweep and not is_script and request.needed == "send":  # here it only covers the runs' own files
         request = dataclasses.replace(request, needed="ask")
     named = [placed(one)[1] for one in (*request.files, *request.folders, *options.data)]
     inputs = [request.program, *named, *request.each_files]
@@ -173,11 +174,11 @@ def draft_each(
     builder = builder_of(request)
     template = with_options(builder, options, request)
     if not here:
-        refuse_withheld([*inputs, *map(name_of, template.origin.sent if template.origin else ())], "each")
-    if runs[0].cells is not None and request.container:  # the image's entry point may be a shell
+        refuse_withheld([*inputs, *map(name_of, template.origin.sent if template.origin else ())], runs[0].option)
+    if runs[0].option == "each-row" and request.container:  # the image's entry point may be a shell
         given = decode(template.input, RunInput)
         refuse_placeholders_in_code([given.workspace.name, *given.arguments])
-    if runs[0].is_of_sweep and not (here or has_consent):
+    if runs[0].sweep and not (here or has_consent):
         require_consent(asked, runs, is_script=is_script)
 
     drafts = FileDrafts(runs, request, builder, template, partial(draft_request, options, budget_micro=options.budget))
@@ -189,7 +190,7 @@ def draft_each(
 
 
 def _name_unit(drafts: FileDrafts) -> str:
-    return "row" if drafts.runs[0].is_of_sweep else "file"
+    return "row" if drafts.runs[0].sweep else "file"
 
 
 def _show_log(progress: MapProgress, output: OutputOptions, text: str) -> None:

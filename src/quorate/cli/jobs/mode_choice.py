@@ -24,9 +24,11 @@ from quorate.cli.options.option_checks import (
     require_accepted,
     require_compatible,
     require_honoured,
+    spell_option,
 )
 from quorate.cli.options.usage_errors import WrongUsage
 from quorate.cli.terminal import render
+from quorate.client.batches.sweeps import LAYOUT_OPTIONS
 from quorate.client.drafting.input_sources import is_contract
 from quorate.client.drafting.proof_choice import unprovable
 from quorate.client.drafting.request_to_job import is_function
@@ -48,7 +50,10 @@ def choose_run_mode(
 ) -> Choice:
     """Return the mode of `quorate run`. Raise a UserError for an option that it does not honour."""
     typed = list_typed(options, results, key=key)
-    if results.each_row and not results.save:  # a saved command cannot store those options
+    if results.each_row:
+        if results.save and (layout := next((name for name in LAYOUT_OPTIONS if name in typed), "")):
+            message = f"{spell_option(layout)} cannot be saved"
+            raise ContradictoryOptions(message, field="save", fix="save the table as a CSV file with one row of names")
         typed = omit_table_layout(typed)
     if key:  # its conflict with --fetch holds in every mode, so it should not wait for the network
         require_compatible(typed)

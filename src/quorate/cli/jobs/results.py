@@ -36,7 +36,7 @@ class LaterResultOptions(ResultOptions):
 
     skip_missing: Annotated[bool, Parameter(help=SKIP_HELP)] = False
     partial: bool = False
-    """For a chain that has not ended: save its last agreed state in unfinished-ID/ or in --out. The chain goes on."""
+    """For a chain that has not ended: save its last agreed state in segment-N/, below unfinished-ID/ or --out."""
 
 
 @Parameter(name="*")
@@ -192,8 +192,8 @@ def receipt(
     For a job with --proof stark, the proof is written beside it: receipt.proof for receipt.json. Pass on both files.
     For a native job, the package list is written beside it as receipt.packages.
 
-    A chain of --checkpoint-exit-code has one receipt for all its segments. With --each, --out is a directory (default:
-    receipts), which gets one for each file.
+    A chain of --checkpoint-exit-code has one receipt for all its segments. For a batch, --out is a directory (default:
+    receipts), which gets one for each run.
 
     Parameters
     ----------

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from quorate.cli.options.converters import typed_path
 from quorate.cli.options.usage_errors import TAKE_PROGRAMS, WrongUsage
 from quorate.cli.terminal.confirmation import command_of
+from quorate.client.batches.sweeps import LAYOUT_OPTIONS
 
 if TYPE_CHECKING:
     from quorate.scripts.languages.python.declared_options import DeclaredOptions
@@ -81,7 +82,11 @@ def split_arguments(given: list[str]) -> list[str]:
     not_ours = () if re.search("--privacy[= ]shares", " ".join(given)) else _ONLY_ON_SHARES
     own = {name: takes_value for name, takes_value in known.items() if name not in not_ours}
     head = itertools.takewhile(lambda item: item.option, _items(given[at + 1 :], known))
-    if not any(item.option == "--each-row" for item in head):  # its table needs those options before the program
+    if any(item.option == "--each-row" for item in head):  # the options of its table count only before the program
+        own = {
+            name: takes_value for name, takes_value in own.items() if name[2:].replace("-", "_") not in LAYOUT_OPTIONS
+        }
+    else:
         known = own
     _refuse_expanded_pattern(given[at + 1 :], known, subcommand)
     known_later = {name: takes_value for name, takes_value in own.items() if not _is_late(name, subcommand)}

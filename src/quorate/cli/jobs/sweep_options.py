@@ -10,11 +10,13 @@ from typing import cast
 
 from quorate import errors
 from quorate.cli.jobs.job_draft import find_program
+from quorate.cli.jobs.named_files import find_overlap, list_withheld, refuse_withheld
 from quorate.cli.options.array_options import parse_batch_seeds
 from quorate.cli.options.batch_options import RunSources
+from quorate.cli.options.bundle_options import RunResultOptions
 from quorate.cli.options.job_options import JobOptions
 from quorate.cli.options.option_checks import list_typed
-from quorate.client.batches.sweeps import Sweep
+from quorate.client.batches.sweeps import LAYOUT_OPTIONS, Sweep
 from quorate.client.each.file_drafts import EachRun, describe_sweep, find_files
 from quorate.client.each.sweep_runs import add_named_files, list_row_runs, list_seed_runs, refuse_placeholders_in_code
 from quorate.files.file_formatting import file_size, plural, some
@@ -25,17 +27,25 @@ from quorate.scripts.request import RunRequest
 
 
 def find_runs(
-    sources: RunSources, words: Sequence[str], options: JobOptions, results: Path
+    sources: RunSources, words: Sequence[str], options: JobOptions, results: Path, *, here: bool = False
 ) -> tuple[list[EachRun], Sweep | None]:
     """Return the runs whose results go to `results`, and their sweep unless they are files. Raises a UserError."""
     if sources.each is not None:
         return find_files(sources.each, results), None
+    if sources.each_row and not here:  # its cells go to providers as arguments
+        refuse_withheld([sources.each_row], "each-row")
     sweep = _read_sweep(sources, words, options)
     return describe_sweep(sweep), sweep
 
 
-def read_row_array(table: str, words: Sequence[str], options: JobOptions) -> StepArray:
+def read_row_array(words: Sequence[str], options: JobOptions, results: RunResultOptions) -> StepArray:
     """Return the rows of the table as the array of a project run. Raises a UserError."""
+    table = results.each_row
+    if options.away:
+        refuse_withheld([table], "each-row")
+    if results.bundle and find_overlap([table], [*list_withheld(), *results.withhold]):
+        message = f"{table} is withheld, but the bundle would have its cells as arguments and as names of directories"
+        raise errors.PolicyRefused(message, field="each-row", fix="let the table name private files instead of values")
     sweep = _read_sweep(RunSources(each_row=table), words, options)
     arguments = _list_arguments(words, options)
     rows = (ArrayRow(run.folder, tuple(sweep.fill(arguments, run)), run.files) for run in sweep.runs)
@@ -64,7 +74,6 @@ def _read_table(table: str, options: JobOptions, arguments: Sequence[str], comma
         if find_spec(package) is None:
             raise errors.MissingExtra(package, "shares")
     from quorate.tables.options import ReadingKeywords, options_of  # slow imports
-    from quorate.tables.text_rows import LAYOUT_OPTIONS
 
     given = {name: value for name, value in list_typed(options).items() if name in LAYOUT_OPTIONS}
     return list_row_runs(table, options_of(cast(ReadingKeywords, given)), arguments)

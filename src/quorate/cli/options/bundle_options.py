@@ -44,8 +44,8 @@ class RunResultOptions(ResultOptions):
     """Run here, and save the command in quorate.toml for `quorate run` and `quorate publish`. Put it before PROGRAM.
     Without PROGRAM, add the options to the saved command."""
     force: Annotated[bool, Parameter(group=PUBLISHING), FOR_MANY] = False
-    """With --bundle, --save, --each or a saved command: also run what is unchanged. With --checkpoint-exit-code:
-    discard the state, and begin again. Put it before PROGRAM."""
+    """With --bundle, --save, --each, --each-row or a saved command: also run what is unchanged. With
+    --checkpoint-exit-code: discard the state, and begin again. Put it before PROGRAM."""
     new_clock: Annotated[bool, Parameter(group=PUBLISHING), FOR_REPEATS] = False
     """With --bundle, --save or a saved command: set the fixed clock of the runs to now. Put it before PROGRAM."""
     plain_run: Annotated[bool, Parameter(group=PUBLISHING), FOR_PLAIN_RUN] = False
@@ -146,7 +146,7 @@ class RerunOptions:
     packages: Path | None = None
     """Take the runtime and all packages from this archive, and download nothing. You must trust whoever created it."""
     sample: int | None = None
-    """For a bundle that was made with --seeds or --each: rerun only this many of its runs, chosen at random."""
+    """For a bundle that was made with --seeds, --each or --each-row: rerun only this many runs, chosen at random."""
     on: str = ""
     """Rerun it on this SSH host. The rerun goes on if the connection ends, and your key stays here."""
     slurm: Annotated[str | None, Parameter(allow_leading_hyphen=True)] = None

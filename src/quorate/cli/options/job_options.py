@@ -62,7 +62,6 @@ def _is_ordinary_tier(name: str) -> bool:
 
 # The scopes that several options share, or that are too long for an annotation.
 ON_SHARES = Scope(SHARES | ANY_COMMAND, needs="--privacy shares")
-FOR_LAYOUT = replace(ON_SHARES, is_for_rows=True)
 ON_SPLIT = Scope(SPLITS | ANY_COMMAND, needs="--privacy split")
 FOR_PROGRAMS = Scope(SCRIPTS, fixes={Mode.MODEL | SHARES: "omit {option}, and pass each input with --file"})
 FOR_SCRIPTS = Scope(SCRIPTS, invalid=Mode.CONTRACT | SPLITS | SHARES)
@@ -140,16 +139,16 @@ class TableFileOptions:
 
     decimal: Annotated[str, Parameter(group=TABLES), ON_SHARES] = ""
     """The decimal mark, a point or a comma (default: detected for each column)."""
-    separator: Annotated[str, Parameter(group=TABLES), FOR_LAYOUT] = ""
+    separator: Annotated[str, Parameter(group=TABLES), ON_SHARES] = ""
     """The separator between cells: one character, tab or space (default: detected)."""
-    quotes: Annotated[str, Parameter(group=TABLES), FOR_LAYOUT] = ""
+    quotes: Annotated[str, Parameter(group=TABLES), ON_SHARES] = ""
     """How to parse double quotes. enclose: they surround a cell. text: they are ordinary characters."""
-    header_row: Annotated[int | None, Parameter(group=TABLES), FOR_LAYOUT] = None
+    header_row: Annotated[int | None, Parameter(group=TABLES), ON_SHARES] = None
     """The number of the row with the column names, from 1. With 0 there is no such row, and the columns are named 1, 2
     and so on."""
-    encoding: Annotated[str, Parameter(group=TABLES), FOR_LAYOUT] = ""
+    encoding: Annotated[str, Parameter(group=TABLES), ON_SHARES] = ""
     """The text encoding of the table, such as cp1250 or shift-jis (default: detected)."""
-    sheet: Annotated[str, Parameter(group=TABLES), FOR_LAYOUT] = ""
+    sheet: Annotated[str, Parameter(group=TABLES), ON_SHARES] = ""
     """The sheet of a workbook to read, by name or by number from 1."""
     missing: Annotated[str, Parameter(group=TABLES), ON_SHARES] = ""
     """How to treat empty cells in a used column. drop: skip those rows. drop-text: also skip rows with text in place of
@@ -157,10 +156,10 @@ class TableFileOptions:
     totals: Annotated[str, Parameter(group=TABLES), ON_SHARES] = ""
     """keep or drop the rows that are sums of other rows (default: an obvious one is dropped, and a doubtful one is an
     error)."""
-    rows: Annotated[tuple[str, ...], Parameter(group=TABLES), FOR_LAYOUT] = ()
+    rows: Annotated[tuple[str, ...], Parameter(group=TABLES), ON_SHARES] = ()
     """The rows that are data, numbered as in a spreadsheet, such as 2-40,45 or 5- (Parquet counts from 0). They are not
     searched for totals. Repeatable."""
-    skip_rows: Annotated[tuple[str, ...], Parameter(group=TABLES), FOR_LAYOUT] = ()
+    skip_rows: Annotated[tuple[str, ...], Parameter(group=TABLES), ON_SHARES] = ()
     """The rows to leave out, written like --rows. Repeatable."""
     where: Annotated[tuple[str, ...], Parameter(group=TABLES), ON_SHARES] = ()
     """Use only the rows with COLUMN=VALUE, or with COLUMN!=VALUE. Several = for one column are alternatives.
@@ -169,7 +168,7 @@ class TableFileOptions:
     """ignore: read a number without the footnote mark after it, as in 7386(4) or 12 p."""
     hidden: Annotated[str, Parameter(group=TABLES), ON_SHARES] = ""
     """keep (default) or drop the rows that a workbook hides."""
-    uneven: Annotated[str, Parameter(group=TABLES), FOR_LAYOUT] = ""
+    uneven: Annotated[str, Parameter(group=TABLES), ON_SHARES] = ""
     """keep: read rows with more or fewer cells than the header, starting from the left."""
 
 
@@ -304,8 +303,8 @@ class JobOptions(TableOptions):
     """The amount that each provider loses if a jury refutes its result, in micro-credits (default: the network's,
     usually 1,000). You pay each chosen provider a thousandth of it per day."""
     away: Annotated[bool, Parameter(group=CHECKED), replace(FOR_NETWORKS, fixes=SAVE_FIRST)] = False
-    """Run the job on other providers for pay, even if your own node could run it. With --each, this sends a script
-    to providers. Without PROGRAM, providers run the saved command and vote."""
+    """Run the job on other providers for pay, even if your own node could run it. With --each or --each-row, this sends
+    a script to providers. Without PROGRAM, providers run the saved command and vote."""
     one_in: Annotated[int | None, Parameter(group=CHECKED), FOR_CHECKS] = None
     """Repeat one job in N as a check: with --proof rerun on another provider (default: 10), with --proof spot on your
     side (default: 20)."""

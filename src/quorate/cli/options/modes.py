@@ -43,7 +43,9 @@ class ModeText(NamedTuple):
 MODES = {
     Mode.JOB: ModeText("when a program runs as one job", "run sales.py --file sales.csv --out results"),
     Mode.HERE: ModeText("with --here, which runs the job without providers", "run --here sales.py --file sales.csv"),
-    Mode.EACH: ModeText("with --each when each file is a job of its own", "run --each '*.csv' --away fit.py"),
+    Mode.EACH: ModeText(
+        "with --each when each file, seed or row is a job of its own", "run --each '*.csv' --away fit.py"
+    ),
     Mode.CONTRACT: ModeText(
         "when the program is a bytecode function",
         "run gcd.wat gcd --arg a=12 --arg b=18 --proof stark",
@@ -120,7 +122,6 @@ class Scope:
         excludes: The options that cannot be used together with this one.
         reasons: For some of those options, why that is so.
         requires: An option without which this one has no meaning.
-        is_for_rows: Whether it also says how the table of --each-row is read, whatever the mode.
     """
 
     modes: Mode
@@ -135,4 +136,3 @@ class Scope:
     excludes: tuple[str, ...] = ()
     reasons: Mapping[str, str] = field(default_factory=dict)
     requires: str = ""
-    is_for_rows: bool = False

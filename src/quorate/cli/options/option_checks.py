@@ -11,6 +11,7 @@ from quorate.cli.options.bundle_options import RunResultOptions
 from quorate.cli.options.job_options import KEY_SCOPE, JobOptions
 from quorate.cli.options.modes import MODES, NATIVE_PROJECTS, Mode, Scope
 from quorate.cli.terminal import render
+from quorate.client.batches.sweeps import LAYOUT_OPTIONS
 from quorate.errors import ContradictoryOptions, InvalidField, UserError
 
 SCOPES: dict[str, Scope] = {
@@ -40,7 +41,7 @@ def list_typed(*groups: JobOptions | RunResultOptions, key: str = "") -> dict[st
 
 def omit_table_layout(typed: Mapping[str, Any]) -> dict[str, Any]:
     """Return the options of a command with --each-row, without those that only say how its table is read."""
-    return {name: value for name, value in typed.items() if not SCOPES[name].is_for_rows}
+    return {name: value for name, value in typed.items() if name not in LAYOUT_OPTIONS}
 
 
 def list_honoured(mode: Mode) -> list[str]:

@@ -7,6 +7,7 @@ itself ends with the user's last session, unless the user has enabled *lingering
 
 from __future__ import annotations
 
+import getpass
 import os
 import re
 import subprocess
@@ -15,6 +16,7 @@ from pathlib import Path
 
 UNIT_PREFIX = "quorate-batch-"
 QUERY_S = 10
+_OWN_UNIT = rf"/user@\d+\.service/(.*/)?({UNIT_PREFIX}[^/]*\.scope|[^/]*quorate[^/]*\.service)(/|$)"
 
 
 def _read_cgroups(process: int) -> str:
@@ -41,8 +43,19 @@ def _depends_on_login(cgroups: str) -> bool:
         return True
     if not re.search(r"/session-[^/]+\.scope$", cgroups, re.MULTILINE):
         return False
-    # Without a session's name, this shows the settings of the login manager.
-    return _query("loginctl", "show-session", "--property=KillUserProcesses", "--value") != "no"
+    return _kills_sessions()
+
+
+def _kills_sessions() -> bool:
+    """Return whether systemd ends this user's processes with their login session, by the rules of logind.conf."""
+    shown = _query("loginctl", "show-session", "--all")  # without a session's name, these are the manager's settings
+    settings = dict(line.partition("=")[::2] for line in (shown or "").splitlines())
+    user = getpass.getuser()
+    if user in (settings.get("KillExcludeUsers") or "root").split():
+        return False
+    if only := settings.get("KillOnlyUsers"):
+        return user in only.split()
+    return settings.get("KillUserProcesses") != "no"
 
 
 def move_out_of_login(command: Sequence[str], batch: str) -> list[str]:
@@ -56,13 +69,16 @@ def move_out_of_login(command: Sequence[str], batch: str) -> list[str]:
     return [*scope, f"--unit={UNIT_PREFIX}{batch}-{os.urandom(4).hex()}", *command]
 
 
-def describe_logout(feeder: int, batch: str) -> str:
-    """Return what the user must know if a logout would end the process `feeder`, or else ""."""
-    cgroups = _read_cgroups(feeder)
-    if not _depends_on_login(cgroups):
-        return ""
-    if f"/{UNIT_PREFIX}" not in cgroups:
+def describe_logout(feeder: int, nodes: Sequence[int], batch: str) -> str:
+    """Return what the user must know if a logout would end the process `feeder`, or one of their own `nodes`."""
+    cgroups = {process: _read_cgroups(process) for process in (feeder, *nodes)}
+    exposed = [process for process in cgroups if _depends_on_login(cgroups[process])]
+    # Lingering keeps a unit of the user's manager, but not the scope of a login or of a terminal.
+    in_login = [process for process in exposed if not re.search(_OWN_UNIT, cgroups[process], re.MULTILINE)]
+    if feeder in in_login:
         return f"logging out pauses the batch until your next quorate status {batch}, because systemd-run --user fails"
-    if _query("loginctl", "show-user", str(os.getuid()), "--property=Linger", "--value") == "yes":
-        return ""
-    return "logging out pauses the batch; to let it go on, type: loginctl enable-linger"
+    if in_login:
+        return "logging out stops your node, and so pauses the batch; quorate node install lets systemd keep the node"
+    if exposed and _query("loginctl", "show-user", str(os.getuid()), "--property=Linger", "--value") != "yes":
+        return "logging out pauses the batch; to let it go on, type: loginctl enable-linger"
+    return ""

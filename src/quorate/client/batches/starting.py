@@ -17,6 +17,7 @@ from quorate.client.batches.records import ID_CHARACTERS, UNFINISHED, Batch, Bat
 from quorate.client.batches.sweeps import Sweep
 from quorate.client.batches.terms import compute_batch_most_micro
 from quorate.errors import WorldError
+from quorate.home import processes
 
 
 class BatchRequest(ABC):
@@ -69,7 +70,10 @@ def launch_batch(request: BatchRequest) -> Launch:
         feeder = start_batch(batch, lock, request.store(batch, runs), runs, request.variables, request.sweep)
         request.report_start(batch, runs)
     batch_process.await_start(batch, feeder)
-    return Launch(batch, "started", describe_logout(feeder.pid, batch.id) if feeder.poll() is None else "")
+    if feeder.poll() is not None:
+        return Launch(batch, "started")
+    nodes = [process.pid for process in processes.recorded(batch.home) if processes.is_alive(process)]
+    return Launch(batch, "started", describe_logout(feeder.pid, nodes, batch.id))
 
 
 @contextlib.contextmanager

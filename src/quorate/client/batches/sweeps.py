@@ -11,6 +11,8 @@ from quorate.model.runs.step_array import PLACEHOLDER
 
 RUNS_MAX = 100_000
 SEED_COLUMN = "seed"
+LAYOUT_OPTIONS = ("separator", "quotes", "header_row", "encoding", "sheet", "rows", "skip_rows", "uneven")
+"""The options of a table's reader that `--each-row` takes. They say where the cells are, and change no run."""
 _BRACES = re.compile(r"\{\{|\}\}|\{([^{}]*)\}")
 
 
@@ -37,6 +39,10 @@ class Sweep(msgspec.Struct, frozen=True):
         if self.has_seeds:
             return [word.replace(PLACEHOLDER, run.cells[0]) for word in words]
         return fill_columns(words, dict(zip(self.columns, run.cells, strict=True)))
+
+    @property
+    def option(self) -> str:
+        return "seeds" if self.has_seeds else "each-row"
 
 
 def list_placeholders(words: Sequence[str]) -> list[str]:

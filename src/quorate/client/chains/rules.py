@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from quorate import errors
+from quorate.client.batches.sweeps import LAYOUT_OPTIONS
 from quorate.client.chains.store import Chain, SegmentOutput
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import needs_fuel_first
@@ -53,8 +54,8 @@ FUEL_FIRST = (
 LESS_FUEL = "to get the files of a WebAssembly segment, pass a --fuel that runs out before its time does"
 LOST_STATE = (
     "what a segment does not return is missing in the next, so a program that resumes from it starts again and may "
-    "never end; if yours does, stop the chain; a container keeps tmp/ or resume/ with --keep-dir tmp or --keep-dir "
-    "resume, and from protocol 15 on a link is kept if it points to a file that is kept"
+    "never end. If yours does, stop the chain. A container keeps tmp/ or resume/ with --keep-dir tmp or --keep-dir "
+    "resume. A link must point within the state, and needs a network of protocol 15"
 )
 KEPT_PACKAGES = "a chain keeps the runtime and packages that it began with; --force begins again"
 CHANGEABLE_OPTIONS = frozenset(
@@ -63,7 +64,7 @@ CHANGEABLE_OPTIONS = frozenset(
         *("match_seconds", "transfer_seconds", "wait_seconds", "verify_seconds", "name"),
         # These only decide which files or which image are sent, and the digest covers those.
         *("send_needed", "container", "share_private_image"),
-        *("separator", "quotes", "header_row", "encoding", "sheet", "rows", "skip_rows", "uneven"),  # of --each-row
+        *LAYOUT_OPTIONS,
         "skip_missing",  # it may be added, but `require_same_skipping` refuses a command that drops it
     }
 )

@@ -26,7 +26,12 @@ SHELLS = ("sh", "ash", "bash", "dash", "ksh", "zsh")
 OPTIONS_MAX = 6
 """If more options would be needed, the note suggests sending the whole directory."""
 _RUNS_TEXT = re.compile(r"-[a-zA-Z]*c[a-zA-Z]*")
-_INTERPRETER = re.compile(r"(python|pypy)[0-9.]*|R|Rscript|julia|node|perl|ruby")
+_CODE_OPTIONS = {
+    rf"{'|'.join(SHELLS)}|t?csh|fish|(python|pypy)[0-9.]*": r"-[a-zA-Z]*c[a-zA-Z]*|--command",
+    r"R|Rscript|julia|node|perl|ruby|octave(-cli)?": r"-[a-zA-Z]*[eE]|-p|--eval|--print",
+}
+"""For shells and interpreters, the options after which an argument is code."""
+_SCRIPT = re.compile(r"(?i)[^\s;(]+\.(sh|bash|csh|py|r|jl|js|pl|rb|m)")
 _SHEBANG = re.compile(rb"#![^\n]*[/ ](%s)\b" % "|".join(SHELLS).encode())
 _SUFFIX = re.compile(r"\.\w+")
 _CREATES = re.compile(r"(?:>|\s-o\s|\s--?out(?:put)?[\s=]) *([^\s;|&]+)|\bmkdir ([^\n;|&]+)")
@@ -94,21 +99,33 @@ def find_inline_code(command: Sequence[str]) -> list[str]:
     """Return the words that a shell or an interpreter in the command runs as code, as in `sh -c CODE`."""
     code = []
     for start, program in enumerate(map(os.path.basename, command)):
-        if program in SHELLS or _INTERPRETER.fullmatch(program):
-            letter = "c" if program in SHELLS or program.startswith("py") else "e"
-            code += _find_code_option(command[start + 1 :], letter)
+        for programs, option in _CODE_OPTIONS.items():
+            if re.fullmatch(programs, program):
+                code += _find_code_words(command[start + 1 :], option, is_repeatable="--eval" in option)
     return code
 
 
-def _find_code_option(arguments: Sequence[str], letter: str) -> list[str]:
-    """Return the first argument that is no option, if the option with this letter comes before it."""
-    is_code = False
+def _find_code_words(arguments: Sequence[str], option: str, *, is_repeatable: bool) -> Iterator[str]:
+    """Yield the code that follows an `option` among the interpreter's own arguments, which end at a script.
+
+    A word after any other option counts as its value, unless it looks like a script.
+    """
+    expects_code = False
     for before, word in pairwise(["", *arguments]):
+        if word == "-m":  # the rest belongs to a module
+            return
         if word.startswith(("-", "+")):
-            is_code |= bool(re.fullmatch(f"-[a-zA-Z]*{letter}[a-zA-Z]*", word))
-        elif not re.fullmatch("[-+][a-z]*[oO]", before):  # `-o pipefail` has a value
-            return [word] if is_code else []
-    return []
+            name, _, value = word.partition("=")
+            if value and re.fullmatch(option, name):
+                yield word
+            expects_code |= bool(re.fullmatch(option, word))
+        elif expects_code and not re.fullmatch("[-+][a-z]*[oO]", before):  # `-o pipefail` has a value
+            yield word
+            if not is_repeatable:
+                return
+            expects_code = False
+        elif not before.startswith(("-", "+")) or (_SCRIPT.fullmatch(word) and not before.startswith("--")):
+            return
 
 
 def _collect_shell_code(command: Sequence[str], workspace: Workspace) -> str:

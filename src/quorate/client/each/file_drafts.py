@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import cache, cached_property
 from pathlib import Path
@@ -13,7 +13,7 @@ from typing import NamedTuple
 import msgspec
 
 from quorate.client.batches.records import Batch, BatchKind
-from quorate.client.batches.sweeps import Sweep, fill_columns
+from quorate.client.batches.sweeps import Sweep, SweepRun
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
 from quorate.client.results.array_elements import packed, with_workspace
@@ -50,17 +50,22 @@ class OwnFile(NamedTuple):
 
 
 class EachRun(NamedTuple):
-    """The run of one file, seed or row. `folder` is the directory for its results. A row has its `cells` by column."""
+    """One run. `folder` is the directory for its results. The run of a seed or a row is an `entry` of a `sweep`."""
 
     name: str
     folder: str
     files: tuple[OwnFile, ...]
-    seed: int | None = None
-    cells: Mapping[str, str] | None = None
+    sweep: Sweep | None = None
+    entry: SweepRun | None = None
 
     @property
-    def is_of_sweep(self) -> bool:
-        return self.seed is not None or self.cells is not None
+    def option(self) -> str:
+        """The option that has given this run: each, seeds or each-row."""
+        return self.sweep.option if self.sweep else "each"
+
+    @property
+    def seed(self) -> int | None:
+        return int(self.entry.cells[0]) if self.entry and self.option == "seeds" else None
 
     @property
     def size_bytes(self) -> int:
@@ -68,10 +73,8 @@ class EachRun(NamedTuple):
 
     def fill(self, words: Sequence[str]) -> list[str]:
         """Return the arguments with their placeholders replaced."""
-        if self.cells is not None:
-            return fill_columns(words, self.cells)
-        if self.seed is not None:
-            return [word.replace(PLACEHOLDER, str(self.seed)) for word in words]
+        if self.sweep and self.entry:
+            return self.sweep.fill(words, self.entry)
         return _fill_path(words, self.files[0].local.path)
 
 
@@ -103,14 +106,10 @@ def describe_files(names: Sequence[str]) -> list[EachRun]:
 
 def describe_sweep(sweep: Sweep) -> list[EachRun]:
     describe = cache(_describe)
-    runs = []
-    for run in sweep.runs:
-        plain = EachRun(run.name, f"{ELEMENTS_FOLDER}/{run.folder}", tuple(map(describe, run.files)))
-        if sweep.has_seeds:
-            runs.append(plain._replace(seed=int(run.cells[0])))
-        else:
-            runs.append(plain._replace(cells=dict(zip(sweep.columns, run.cells, strict=True))))
-    return runs
+    return [
+        EachRun(run.name, f"{ELEMENTS_FOLDER}/{run.folder}", tuple(map(describe, run.files)), sweep, run)
+        for run in sweep.runs
+    ]
 
 
 def describe_stored_runs(batch: Batch) -> list[EachRun]:
@@ -189,6 +188,7 @@ class FileDrafts:
         draft_script: Callable[[RunRequest], Draft],
     ) -> None:
         self.runs = runs
+        self._option = runs[0].option
         self.may_share_jobs = runs[0].seed is None  # the elements of an array cannot have their own variables
         self.template = template
         self.image = template.origin.image if template.origin else None
@@ -232,13 +232,13 @@ class FileDrafts:
     def _require_as_submitted(self, places: Sequence[int]) -> None:
         if self._submitted_settings and self._submitted_settings != self.settings:
             message = "the time zone or the environment has changed since the batch began"
-            raise UnreadableFile(message, field="each", fix="undo the change, and submit the batch again")
+            raise UnreadableFile(message, field=self._option, fix="undo the change, and submit the batch again")
         for place in places:
             run = self.runs[place]
             if self._name_run(run, hash_file) != self.names[place]:
-                own = f"a file of {run.name}" if run.is_of_sweep else run.name
+                own = f"a file of {run.name}" if run.sweep else run.name
                 what = f"{own}, the program, or a file or package that all runs share"
-                raise UnreadableFile(f"{what} has changed since the batch began", field="each", fix=SUBMIT_AGAIN)
+                raise UnreadableFile(f"{what} has changed since the batch began", field=self._option, fix=SUBMIT_AGAIN)
 
     def _hash_script(self) -> bytes:
         """Return the digest of the script's file, or b"" if the program is not a script that is read again."""
@@ -262,20 +262,20 @@ class FileDrafts:
         for name, path in ((file.name, file.local.path) for file in run.files if file.local.path in self._shared):
             if not os.path.exists(path) or not os.path.samefile(path, name) or path in self._renamed():
                 message = f"{name} and another file would both be {path} in the job"
-                raise InvalidField(message, field="each", fix="rename one of them")
+                raise InvalidField(message, field=self._option, fix="rename one of them")
         large = self._split_by_size(run)[1]
         if large and not (kind_of(self.template.program).reads_data and self.template.private):
             name, local = large[-1]
             message = f"{name} has {local.size_bytes:,} bytes, which is too large for this kind of job"
             limit = f"{INPUT_BYTES_MAX - HEADER_BYTES:,} bytes, with the run's other files"
-            raise TooLarge(message, field="each", limit=limit, fix="split it into smaller parts")
+            raise TooLarge(message, field=self._option, limit=limit, fix="split it into smaller parts")
 
     def _renamed(self) -> Sequence[str]:
         return self.template.origin.renamed if self.template.origin else ()
 
     def _name_run(self, run: EachRun, hash_content: Callable[[str], bytes]) -> str:
         parts = [part for file in run.files for part in (file.local.path.encode(), hash_content(file.name))]
-        if run.is_of_sweep:  # cells that the command does not use, and the number of a row, change no result
+        if run.sweep:  # cells that the command does not use, and the number of a row, change no result
             parts.append(msgspec.msgpack.encode((run.seed, run.fill(self._request.arguments))))
         return digest("draft", self.identity, *parts).hex()
 
@@ -352,13 +352,17 @@ class FileDrafts:
         draft = self._draft_script(request)
         if self._hash_script() != self._script_digest:  # the result would be recorded as one of the old script
             message = f"{self._request.program} has changed since the command began"
-            raise UnreadableFile(message, field="each", fix="undo the change, or run the command again")
+            raise UnreadableFile(message, field=self._option, fix="undo the change, or run the command again")
         # The user has agreed to the files of the template only, and only those were checked and are in `names`.
         others = {one.path for one in _list_own_files(draft) ^ _list_own_files(self.template)}
         if others := others.difference(file.local.path for file in run.files):
             message = f"{min(others)} has changed meanwhile, or is needed only for {run.name}"
-            raise UnsentFiles(message, field="each", fix="pass it with --file, and run the command again")
-        return draft
+            fix = "pass it with --file, and run the command again"
+            if run.sweep:
+                message = f"the script reads {min(others)} for {run.name}, but that file was not named, or has changed"
+                fix = "name each run's file in a cell or an argument, such as {}.in, or send all such files with --dir"
+            raise UnsentFiles(message, field=self._option, fix=fix)
+        return replace(draft, name=f"{self.template.name} {run.name}") if run.sweep else draft
 
 
 def hash_file(name: str) -> bytes:

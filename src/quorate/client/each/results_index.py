@@ -12,7 +12,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from quorate.client.batches.records import Batch, BatchKind, list_batches
+from quorate.client.batches.records import DATABASE, Batch, BatchKind
 from quorate.client.chains.store import Chain
 from quorate.client.each.file_drafts import hash_file, list_result_folders
 from quorate.crypto.digests import blob_digest
@@ -39,21 +39,28 @@ class IndexRow(NamedTuple):
     error: str
 
 
-def write_index(results: Path, columns: Sequence[str], rows: Iterable[IndexRow]) -> Path:
+def write_index(
+    results: Path, columns: Sequence[str], rows: Iterable[IndexRow], known_ns: int | None = None
+) -> Path | None:
     """Write the index beside the directory `results`, and return its path. Raises WorldError.
 
-    It replaces only an index that is still as Quorate wrote it, and otherwise takes the next free name.
+    It replaces only an index that is still as Quorate wrote it, and otherwise takes the next free name. If the rows
+    date from the time `known_ns`, and a later command has listed others, its index stays and the result is None.
     """
-    content = _format_index(columns, rows)
+    content = _format_index(results, columns, rows)
     for number in itertools.count():
         path = results.with_name(f"{ELEMENTS_FOLDER}.{number}.csv" if number else f"{ELEMENTS_FOLDER}.csv")
         record = cache_folder() / "each" / f"{blob_digest(os.fsencode(os.path.realpath(path))).hex()}.index"
         if not os.path.lexists(path) or _is_unchanged(path, record):
             break
     try:
+        if path.exists() and path.read_bytes() == content:
+            return path
+        if path.exists() and known_ns is not None and path.stat().st_mtime_ns > known_ns:
+            return None
         make_private_folder(record.parent)
-        draft = results / f".index-{os.getpid()}"  # a reader never sees half an index
         results.mkdir(parents=True, exist_ok=True)
+        draft = results / f".index-{os.getpid()}"  # a reader never sees half an index
         try:
             draft.write_bytes(content)
             replace_file(record, hash_file(str(draft)))
@@ -70,14 +77,15 @@ def _is_unchanged(path: Path, record: Path) -> bool:
     return is_readable and record.is_file() and record.read_bytes() == hash_file(str(path))
 
 
-def _format_index(columns: Sequence[str], rows: Iterable[IndexRow]) -> bytes:
+def _format_index(results: Path, columns: Sequence[str], rows: Iterable[IndexRow]) -> bytes:
     text = io.StringIO()
     writer = csv.writer(text)
     own = (f"{name} (table)" if name in (*INDEX_COLUMNS, *LAST_COLUMNS) else name for name in columns)
     writer.writerow((*INDEX_COLUMNS, *map(_as_text, own), *LAST_COLUMNS))
     for row in rows:
         price = "" if row.paid_micro is None else f"{row.paid_micro / 10**6:.6f}"
-        cells = (row.name, row.state, f"{ELEMENTS_FOLDER}/{row.folder}", price, *row.cells, row.job, row.error)
+        folder = f"{ELEMENTS_FOLDER}/{row.folder}" if os.path.isdir(results / row.folder) else ""  # it wrote nothing
+        cells = (row.name, row.state, folder, price, *row.cells, row.job, row.error)
         writer.writerow(map(_as_text, cells))
     written = text.getvalue()
     # Excel reads UTF-8 only after a byte order mark, which other readers would take for a part of the first name.
@@ -90,11 +98,9 @@ def _as_text(cell: str) -> str:
 
 
 def write_batch_index(batch: Batch) -> Path | None:
-    """Write the index of a batch, unless a later batch has used its directory. Raises WorldError."""
+    """Write the index of a batch, unless its results are gone or a later command has listed them. Raises WorldError."""
     order = batch.read_order()
-    began_ms = batch.read_activity().submitted_ms
-    others = (other for other in list_batches(batch.home) if other.read_order().results == order.results)
-    if not os.path.isdir(order.results) or any(other.read_activity().submitted_ms > began_ms for other in others):
+    if not os.path.isdir(order.results):
         return None
     sweep = None if order.kind is BatchKind.FILES else batch.read_sweep()
     runs = batch.list_runs()
@@ -109,4 +115,6 @@ def write_batch_index(batch: Batch) -> Path | None:
         cells = sweep.runs[run.place].cells if sweep else ()
         paid_micro = sum(shares) if shares else None
         rows.append(IndexRow(run.file, state, folder, paid_micro, cells, run.job, error.message if error else ""))
-    return write_index(Path(order.results), sweep.columns if sweep else (), rows)
+    return write_index(
+        Path(order.results), sweep.columns if sweep else (), rows, (batch.folder / DATABASE).stat().st_mtime_ns
+    )

@@ -21,7 +21,7 @@ from quorate.client.local.local_run import RanHere
 from quorate.client.local.run_errors import error_of
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
-from quorate.client.results.remarks import Remark, find_last_error_line, split_off_remarks
+from quorate.client.results.remarks import Remark, find_last_error_line, find_missing_file, split_off_remarks
 from quorate.client.results.result import Result
 from quorate.client.results.result_files import SavedFile
 from quorate.execute.kinds import kind_of
@@ -247,6 +247,8 @@ class RunWork:
             share_micro = (paid_micro + index) // len(elements)  # these shares add up exactly
             self.results.save(place, element, explain(element, logs[index]), started.job, share_micro)
             log, remarks = split_off_remarks(logs[index])
+            if element.ok and not self.show:
+                remarks += find_missing_file(log)
             self._keep_remarks(place, remarks)
             if self.show:
                 for text in filter(None, (log.decode(errors="replace").removesuffix("\n"), *notes)):

@@ -11,7 +11,15 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from quorate.client.batches.sweeps import RUNS_MAX, SEED_COLUMN, Sweep, SweepRun, list_placeholders
+from quorate.client.batches.sweeps import (
+    LAYOUT_OPTIONS,
+    RUNS_MAX,
+    SEED_COLUMN,
+    Sweep,
+    SweepRun,
+    fill_columns,
+    list_placeholders,
+)
 from quorate.client.drafting.shell_commands import find_inline_code
 from quorate.crypto.digests import digest
 from quorate.errors import BadTable, InvalidField, PolicyRefused
@@ -39,20 +47,23 @@ def list_row_runs(table: str, options: ReadingOptions, arguments: Sequence[str])
     """Return a run for each row of the table. Raises a UserError if a row cannot fill the `arguments`."""
     from quorate.tables.text_rows import read_text_rows  # pyarrow is slow to import
 
-    read = read_text_rows(Path(table), options, RUNS_MAX)
+    read = read_text_rows(Path(table), options, RUNS_MAX, LAYOUT_OPTIONS)
     used = _find_used_columns(
         read, list_placeholders(arguments), table, has_stated_header=options.header_row is not None
     )
     if not read.rows:
         raise BadTable("the table has no row of data", field=table, fix="add a row below the header")
     runs = []
-    numbers: dict[str, int] = {}
+    numbers: dict[tuple[str, ...], int] = {}
     for number, cells in read.rows.items():
         for index in used:
             _require_argument(cells[index], f"row {number} of {table}, column {read.columns[index]}")
         folder = _name_folder([cells[index] for index in used])
-        if numbers.setdefault(folder, number) != number:
-            message = f"rows {numbers[folder]} and {number} give the same command, and would give the same result"
+        filled = fill_columns(arguments, dict(zip(read.columns, cells, strict=True)))
+        if any(cells[index].startswith("-") for index in used):  # it may be the option that turns the next into code
+            _refuse_cells_as_code(arguments, filled, f"row {number} of {table}")
+        if (first := numbers.setdefault(tuple(filled), number)) != number:
+            message = f"rows {first} and {number} give the same command, and would give the same result"
             fix = "remove one, or use a column in which they differ in the command, such as a seed"
             raise BadTable(message, field=table, fix=fix)
         label = printable(cells[0][:NAME_LETTERS_MAX])
@@ -67,6 +78,12 @@ def refuse_placeholders_in_code(command: Sequence[str]) -> None:
         message = f"{{{name}}} stands inside code, where a cell with a quote or a semicolon would be run"
         fix = f"pass it as an argument of that code, as in sh -c 'tool \"$1\"' sh {{{name}}}; {{{{ is a plain brace"
         raise InvalidField(message, field=FIELD, fix=fix)
+
+
+def _refuse_cells_as_code(arguments: Sequence[str], filled: Sequence[str], place: str) -> None:
+    own = {word for typed, word in zip(arguments, filled, strict=True) if list_placeholders([typed])}
+    if not own.isdisjoint(find_inline_code(filled)):
+        raise BadTable("the cells would be run as code", field=place, fix="name a script, and pass the cells after it")
 
 
 def _find_used_columns(read: TextRows, names: Sequence[str], table: str, *, has_stated_header: bool) -> list[int]:
@@ -112,14 +129,15 @@ def _name_folder(cells: Sequence[str]) -> str:
 
 
 def add_named_files(sweep: Sweep, arguments: Sequence[str], shared: Sequence[str]) -> Sweep:
-    """Give each run the files and directories that its cells name, and the files that its arguments name, as
-    `data/{sample}.csv` does. `shared` has the paths that all runs get. Raises a UserError for one that may not be sent.
+    """Give each run the files and directories that its cells name, or its own arguments, as `data/{sample}.csv` does.
+
+    `shared` has the paths that all runs get. Raises a UserError for a file that may not be sent.
     """
 
     @cache  # many rows may name the same reference
-    def find(text: str, is_cell: bool) -> tuple[str, ...]:
+    def find(text: str) -> tuple[str, ...]:
         path = os.path.normpath(text)
-        is_named = os.path.isfile(text) or (is_cell and _names_directory(text))
+        is_named = os.path.isfile(text) or _names_directory(text)
         if not is_named or any(f"{path}/".startswith(f"{other}/") for other in shared):
             return ()
         _require_sendable(text, path)
@@ -129,11 +147,10 @@ def add_named_files(sweep: Sweep, arguments: Sequence[str], shared: Sequence[str
     for run in sweep.runs:
         cells = () if sweep.has_seeds else run.cells
         try:
-            files = {path for cell in cells for path in find(cell, True)}
-            files.update(path for text in _list_own_words(sweep, run, arguments) for path in find(text, False))
+            files = {path for text in (*cells, *_list_own_words(sweep, run, arguments)) for path in find(text)}
         except (InvalidField, PolicyRefused) as error:
             error.message = f"for {run.name}, {error.message}"
-            error.field = "seeds" if sweep.has_seeds else FIELD
+            error.field = sweep.option
             raise
         runs.append(msgspec.structs.replace(run, files=tuple(sorted(files))))
     return msgspec.structs.replace(sweep, runs=runs)
@@ -163,7 +180,10 @@ def _require_sendable(text: str, path: str) -> None:
         raise InvalidField(
             f"{shown} leads outside this directory", fix=f"copy it here, or send it to all with {option}"
         )
-    if "/." in f"/{path}" or is_secret(Path(path), Path()):
+    if text.startswith("-"):
+        raise InvalidField(f"the program would take the file {shown} for an option", fix=f"write ./{shown}")
+    real = os.path.relpath(os.path.realpath(path))  # a visible link may lead to a hidden file
+    if any("/." in f"/{one}" or is_secret(Path(one), Path()) for one in (path, real)):
         raise PolicyRefused(f"{shown} is hidden, or seems to hold keys", fix=f"if all runs may have it, pass {option}")
     if problem := path_problem(path):
         raise InvalidField(f"the path {shown} {problem}", fix="rename it")

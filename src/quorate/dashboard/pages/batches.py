@@ -157,7 +157,11 @@ def _describe(progress: BatchProgress) -> Headline:
 
 async def show_all(request: PageRequest) -> Page:
     found = await asyncio.to_thread(read_list, request, None)
-    headline = Headline("plain", f"Batches on this machine: {len(found.rows):,}", "quorate submit --each starts one.")
+    headline = Headline(
+        "plain",
+        f"Batches on this machine: {len(found.rows):,}",
+        "quorate submit starts one with --each, --seeds or --each-row.",
+    )
     return Page("batches", headline, {"batches": found}, found.cares, again_s=10)
 
 

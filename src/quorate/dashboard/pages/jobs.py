@@ -133,7 +133,7 @@ async def needs(client: Client, counts: Counts, stored: batches.BatchList) -> Jo
     count = min(EXAMINED_MAX, _went_wrong(counts))
     ended = (await client.page(limit=count, state=WENT_WRONG)).jobs if count else ()
     without_key = list(filter(job_labels.waits_for_key, waiting))
-    wrong = [job for job in ended if not job_labels.is_checkpoint(job)]
+    wrong = [job for job in ended if not job.is_checkpoint]
     failed = [job for job in wrong if not job_labels.is_overtaken(job)]
     count = min(EXAMINED_MAX, counts.total.completed)
     completed = (await client.page(limit=count, state="completed")).jobs if count else ()

@@ -76,7 +76,10 @@ def _find_symlinks(command: JailCommand, work: Path, written: Collection[str], m
     large = find_inputs(command)
     targets = {path: os.readlink(entry) for path, entry in _list_entries(command, work) if entry.is_symlink()}
     own = {path: target for path, target in targets.items() if target not in large}
-    inputs = _list_segment_inputs(command).difference(missing, command.carried or ())
+    # An input that no pattern matches returns in the next segment, and its removal must not influence the vote.
+    patterns = VotePatterns(command.vote_on)
+    removed = {path for path in missing if not command.vote_on or patterns.list_matching(name_of(path))}
+    inputs = _list_segment_inputs(command).difference(removed, command.carried or ())
     roots = (command.moved_folder, command.image_folder, command.folder)
     return select_symlinks(own, written, inputs, command.vote_on, roots)
 

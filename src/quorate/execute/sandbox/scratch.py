@@ -95,10 +95,12 @@ def _write_files(command: JailCommand) -> None:
     for link, target in command.links.items():
         place(link).parent.mkdir(parents=True, exist_ok=True)
         place(link).symlink_to(target)
-    # The job chose these targets. No other path lies at or below a link (see `Workspace`), so none is followed here.
-    for symlink in command.symlinks or ():
-        path = place(command.folder) / command.locate(symlink.path)
+    # The job chose these targets, so none may be followed here. `Workspace` allows no path at or below a link. Making
+    # all directories first keeps that true on a disk that ignores case.
+    symlinks = {place(command.folder) / command.locate(link.path): link for link in command.symlinks or ()}
+    for path in symlinks:
         path.parent.mkdir(parents=True, exist_ok=True)
+    for path, symlink in symlinks.items():
         path.symlink_to(symlink.target)
         os.utime(path, (command.started_ms // 1000, command.started_ms // 1000), follow_symlinks=False)
     for name, date_s in command.dates_s.items():

@@ -219,6 +219,11 @@ class JobState(msgspec.Struct, frozen=True, kw_only=True):
         return "running" if self.begun else "assigned" if self.rounds or self.moved_ms else "pending"
 
     @property
+    def is_checkpoint(self) -> bool:
+        """Whether the job is a segment of a chain whose members have agreed that it asks for another."""
+        return bool(self.accepted and self.accepted.link and self.accepted.link.next)
+
+    @property
     def accepted(self) -> Vote | None:
         """The accepted outcome of the ended job, or None if it has none.
 

@@ -97,6 +97,8 @@ class JobView(msgspec.Struct, frozen=True):
             slot, or too few are online. Providers report that from protocol 14 on.
         votes_on_files: Whether the vote covers only the exit code and the files that the requester has named. The log,
             the printed output and all other files are then one provider's, and unchecked.
+        is_checkpoint: Whether the job is a segment of a chain that has asked for another. Its state is `failed`, as for
+            any exit code but 0.
     """
 
     job: str
@@ -155,6 +157,7 @@ class JobView(msgspec.Struct, frozen=True):
     has_split_vote: bool = False
     wait: Wait | None = None
     votes_on_files: bool = False
+    is_checkpoint: bool = False
 
     def __post_init__(self) -> None:
         """`phase` equals `doing`. A node of release 0.2.0 omits it."""

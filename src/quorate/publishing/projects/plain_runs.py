@@ -79,7 +79,7 @@ class PlainComparison(NamedTuple):
 def require_possible(request: RunRequest, *, is_array: bool) -> None:
     """Raise a UserError or a WorldError if no plain run can be made here."""
     if is_array:
-        message = "--plain-run cannot be used with --seeds or --each, because no single command runs all elements"
+        message = "--plain-run cannot be used with --seeds, --each or --each-row, because no single command runs them"
         raise errors.ContradictoryOptions(message, field="plain-run", fix="omit --plain-run")
     if RENDER_VARIABLE in request.environment:
         message = "--plain-run cannot be used with --render-to, because your own command would render another format"

@@ -561,7 +561,9 @@ def draw_sample(run: RecipeRun, count: int) -> tuple[RecipeRun, tuple[str, ...]]
     """
     array = find_array(run)
     if array is None or not isinstance(run.recipe.runtime, NativeRuntime):
-        raise InvalidField("the bundle was made without --seeds or --each", field="sample", fix="omit --sample")
+        raise InvalidField(
+            "the bundle was made without --seeds, --each or --each-row", field="sample", fix="omit --sample"
+        )
     if not 1 <= count <= len(array.values):
         limit = f"1 to {len(array.values):,}"
         raise InvalidField(f"{count} elements cannot be drawn", field="sample", limit=limit, fix="pass such a number")

@@ -62,7 +62,7 @@ def sums_of(state: JobState) -> Sums:
     took_ms, settled = max(0, state.ended_ms - state.submitted_ms), state.settled
     counted = {"jobs": 1, state.state: 1, "voted": int(bool(votes)), "unanimous": int(len(votes) == 1)}
     counted["paid_micro"] = settled.paid_micro if settled else 0
-    if state.accepted and state.accepted.link and state.accepted.link.next:
+    if state.is_checkpoint:
         counted["checkpoints"] = 1
     return Sums(counted, {round(took_ms, 2 - len(str(took_ms))): 1} if state.state == "completed" else {})
 

@@ -274,6 +274,7 @@ def view_of(state: JobState, now_ms: Millis, *, notes: bool = True, wait: Wait |
         has_split_vote=has_split_vote(state),
         wait=wait,
         votes_on_files=job.core.votes_on_files,
+        is_checkpoint=state.is_checkpoint,
     )
 
 
@@ -294,7 +295,7 @@ def outcome_of(state: JobState) -> str:
 
 def doing(state: JobState) -> str:
     """Return a human-readable description of the job's current activity."""
-    if state.accepted and state.accepted.link and state.accepted.link.next:
+    if state.is_checkpoint:
         return f"ended segment {state.value.core.segment} at a checkpoint"
     if state.accepted and state.state == "failed":
         return f"failed ({state.accepted.status.replace('_', ' ')})"
