@@ -97,7 +97,7 @@ def _find_companions(inputs: Collection[str], text: str) -> Iterator[str]:
 
 def find_inline_code(command: Sequence[str]) -> list[str]:
     """Return the words that a shell or an interpreter in the command runs as code, as in `sh -c CODE`."""
-    code = []
+    code: list[str] = []
     for start, program in enumerate(map(os.path.basename, command)):
         for programs, option in _CODE_OPTIONS.items():
             if re.fullmatch(programs, program):
