@@ -5613,7 +5613,8 @@ type JobList struct {
 // of a quorum is not due to providers that were away. wait: What the job waits for, and for about how long. It is None
 // unless a provider reports that it has no free slot, or too few are online. Providers report that from protocol 14
 // on. votes_on_files: Whether the vote covers only the exit code and the files that the requester has named. The log,
-// the printed output and all other files are then one provider's, and unchecked.
+// the printed output and all other files are then one provider's, and unchecked. is_checkpoint: Whether the job is a
+// segment of a chain that has asked for another. Its state is `failed`, as for any exit code but 0.
 type JobView struct {
 	Job            string      `json:"job"`
 	State          string      `json:"state"`
@@ -5671,6 +5672,7 @@ type JobView struct {
 	HasSplitVote   bool        `json:"has_split_vote"`
 	Wait           *Wait       `json:"wait"`
 	VotesOnFiles   bool        `json:"votes_on_files"`
+	IsCheckpoint   bool        `json:"is_checkpoint"`
 }
 
 // Stake that is being withdrawn. It can be slashed until `due_ms`, and is free from then on.

@@ -6295,7 +6295,8 @@ export interface JobList {
  * of a quorum is not due to providers that were away. wait: What the job waits for, and for about how long. It is None
  * unless a provider reports that it has no free slot, or too few are online. Providers report that from protocol 14
  * on. votes_on_files: Whether the vote covers only the exit code and the files that the requester has named. The log,
- * the printed output and all other files are then one provider's, and unchecked.
+ * the printed output and all other files are then one provider's, and unchecked. is_checkpoint: Whether the job is a
+ * segment of a chain that has asked for another. Its state is `failed`, as for any exit code but 0.
  */
 export interface JobView {
   readonly job: string;
@@ -6354,6 +6355,7 @@ export interface JobView {
   readonly has_split_vote: boolean;
   readonly wait: Wait | null;
   readonly votes_on_files: boolean;
+  readonly is_checkpoint: boolean;
 }
 
 /**
