@@ -84,13 +84,14 @@ OPTIONS = shlex.split(
     verify-seconds=20 prove-seconds=20 budget=5000000 buy=now buy=auction buy=stoppable price=1000 bid-seconds=5 batch=2
     from=+1h until=+2h machines=2 resume=abcdef12 dependency=tool.wat entry=_start profile=command tier=light
     wasm=tool.wat arg=a=1 private wait-seconds=600 share-private-image vote-on=out checkpoint-exit-code=85
+    keep-dir=tmp
     """
 )
 FURTHER_OPTIONS = {
     "run": shlex.split(
         """
         here key=k out=results exit-code bundle=made.zip withhold=a.txt disclose=a.txt save force new-clock on=lab
-        slurm=--time=5 seeds=1-2 each=*.txt plain-run
+        slurm=--time=5 seeds=1-2 each=*.txt plain-run each-row=a.txt
         """
     ),
     "submit": ["here", "key=k"],

@@ -10,7 +10,7 @@ from quorate import errors
 from quorate.cli.jobs import compute, run
 from quorate.cli.jobs.job_ids import JobFilter
 from quorate.cli.jobs.script_arguments import split_arguments
-from quorate.cli.options.batch_options import BatchOptions
+from quorate.cli.options.batch_options import BatchOptions, RunSources
 from quorate.cli.options.option_checks import BEFORE_PROGRAM
 from quorate.cli.options.usage_errors import WrongUsage
 
@@ -44,7 +44,7 @@ def test_empty_values_cancel_and_submit_nothing() -> None:
     with pytest.raises(errors.InvalidField, match="empty"):
         run.submit("fit.py", batch_options=BatchOptions(each=""))
     with pytest.raises(errors.InvalidField, match="empty"):
-        run.quote("fit.py", each="")
+        run.quote("fit.py", sources=RunSources(each=""))
 
 
 def test_a_pattern_that_the_shell_has_expanded_is_named() -> None:

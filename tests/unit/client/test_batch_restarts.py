@@ -157,7 +157,7 @@ def store(batch: Batch, program: str, **options: object) -> BatchOrder:
     drafts = draft_each(find_files("*.txt", results), [program], JobOptions(**options), results, here=False)
     settings = digest_settings(drafts.template)
     order = msgspec.structs.replace(ORDER, directory=os.getcwd(), words=(program,), options=options, settings=settings)
-    batch.begin(order, [BatchRun(place, file.name, drafts.names[place]) for place, file in enumerate(drafts.files)])
+    batch.begin(order, [BatchRun(place, file.name, drafts.names[place]) for place, file in enumerate(drafts.runs)])
     return order
 
 

@@ -20,7 +20,7 @@ from quorate.cli.hosts.connection import connect
 from quorate.cli.hosts.messages import GIVEN, OUT, PROJECT, Listing, Order
 from quorate.cli.hosts.project_copy import HostFiles
 from quorate.cli.hosts.tickets import Ticket, open_ticket
-from quorate.cli.options.bundle_options import InputOptions, RerunOptions, RunResultOptions
+from quorate.cli.options.bundle_options import HostedResultOptions, InputOptions, RerunOptions, RunResultOptions
 from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.options.job_options import JobOptions
 from quorate.cli.terminal import confirmation, foreground, render
@@ -71,13 +71,9 @@ def start_run(
     lasting = [_make_relative(name, top) for name in decisions.withheld]  # what all bundles of the project withhold
     searched = [*wanted.withhold, *filter(os.path.lexists, lasting)] if wanted.bundle else []
     files.require_sent(searched, "withhold", "to search the bundle for its rows")
-    hosted: dict[str, object] = {"lasting": lasting, "private_outputs": decisions.private_outputs}
-    if wanted.each_row:
-        from quorate.cli.jobs.sweep_options import read_row_array  # slow import
-
-        rows = read_row_array([steps[0], *request.arguments], dataclasses.replace(options, arg=()), wanted)
-        files.require_sent(rows.files, "each-row", "for an element")
-        hosted["rows"] = msgspec.to_builtins(rows)
+    hosted = {"lasting": lasting, "private_outputs": decisions.private_outputs}
+    if isinstance(wanted, HostedResultOptions) and wanted.rows:
+        files.require_sent(wanted.rows.files, "each-row", "for an element")
     with tempfile.NamedTemporaryFile(buffering=0) as given:
         given.write(request.inputs[0])
         options = dataclasses.replace(

@@ -110,6 +110,8 @@ def run_project(
 
     destination(result_options.out)  # validate the options before logging in to the host
     parse_array(result_options.seeds, "", options.seed)
+    if result_options.each_row:
+        result_options = HostedResultOptions(**vars(result_options), rows=_read_array(words, options, result_options))
     remember_links(options.dir)
     options = forced_here(options)
     return start_run(request_of(options, words, "project"), options, result_options, output, clock_ms, on_drafted)

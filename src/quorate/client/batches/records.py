@@ -431,6 +431,14 @@ class Batch:
             unsettled_jobs=len({run.key for run in unsettled}),
         )
 
+    def read_segment_jobs(self) -> dict[str, list[str]]:
+        """Return the jobs of the segments that count, by the digest of their run."""
+        jobs: dict[str, list[str]] = {}
+        with self.transaction() as database:
+            for run, job in database.execute("SELECT run, job FROM segments"):
+                jobs.setdefault(run, []).append(job)
+        return jobs
+
     def list_chain_notes(self) -> list[str]:
         """Return notes on what has not passed from one segment to the next, each once for all chains of the batch."""
         query = "SELECT DISTINCT path FROM paths WHERE NOT is_voted ORDER BY path"

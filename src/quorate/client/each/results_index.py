@@ -13,7 +13,6 @@ from pathlib import Path
 from typing import NamedTuple
 
 from quorate.client.batches.records import DATABASE, Batch, BatchKind
-from quorate.client.chains.store import Chain
 from quorate.client.each.file_drafts import hash_file, list_result_folders
 from quorate.crypto.digests import blob_digest
 from quorate.files.private import make_private_folder, replace_file, world_error
@@ -105,10 +104,11 @@ def write_batch_index(batch: Batch) -> Path | None:
     sweep = None if order.kind is BatchKind.FILES else batch.read_sweep()
     runs = batch.list_runs()
     payments = batch.read_payments()
+    segments = batch.read_segment_jobs() if order.checkpoint_exit_code else {}
     sharers = Counter(run.job for run in runs)
     rows = []
     for run, folder in zip(runs, list_result_folders(batch), strict=True):
-        jobs = {run.job, *(Chain(batch, run.digest).list_jobs() if order.checkpoint_exit_code else ())}
+        jobs = {run.job, *segments.get(run.digest, ())}
         shares = [payments[job] // max(1, sharers[job]) for job in jobs if job in payments]
         error = run.read_error()
         state = run.state if run.state in ("done", "failed") else "not done"
