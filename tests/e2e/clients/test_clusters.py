@@ -176,3 +176,10 @@ def test_a_login_node_needs_no_ssh_and_the_allocation_changes_nothing(cluster):
         cluster.login,
     )
     assert cluster.run('run --slurm "--mem 3G" a.py --memory-mib 700', cluster.login).stdout == "1 700\n"
+
+
+def test_a_server_runs_the_rows_of_a_table_that_the_laptop_has_read(cluster):
+    files = {"echo.py": "import sys\nprint(open(sys.argv[1]).read(), sys.argv[2])", "a.txt": "A"}
+    cluster.write("rows", files | {"t.csv": "a.txt;007\na.txt;8\n"})
+    cluster.run("run --on login --each-row t.csv --header-row 0 echo.py {1} {2}")
+    assert (cluster.project / "elements/a.txt_007/printed-output.txt").read_text() == "A 007\n"
