@@ -35,8 +35,8 @@ COMMANDS_OF_PAGES = {
     "save": ("run save",),
     "away": ("run saved away",),
 }
-NEED_SECOND_OPTION = """--array-seconds --measurement --price --bid-seconds --batch --from --until --machines --plain-run
---keep-dir --each-row"""
+NEED_SECOND_OPTION = """--array-seconds --measurement --price --bid-seconds --batch --from --until --machines
+--plain-run --keep-dir --each-row"""
 """The record tries one option at a time, but these need --array, --privacy enclave, --buy, --bundle,
 --checkpoint-exit-code or an argument with a column."""
 NEED_OTHER_VALUE = {
