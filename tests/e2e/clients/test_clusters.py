@@ -2,8 +2,11 @@
 
 import json
 import shutil
+import sysconfig
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from pathlib import Path
 
 import pytest
 from tests.support.machines.slurm_lab import explain_missing, open_cluster
@@ -181,5 +184,10 @@ def test_a_login_node_needs_no_ssh_and_the_allocation_changes_nothing(cluster):
 def test_a_server_runs_the_rows_of_a_table_that_the_laptop_has_read(cluster):
     files = {"echo.py": "import sys\nprint(open(sys.argv[1]).read(), sys.argv[2])", "a.txt": "A"}
     cluster.write("rows", files | {"t.csv": "a.txt;007\na.txt;8\n"})
-    cluster.run("run --on login --each-row t.csv --header-row 0 echo.py {1} {2}")
+    with ExitStack() as stack:  # only the laptop gets the packages that read tables
+        packages = Path(sysconfig.get_path("purelib"))
+        for package in (*packages.glob("numpy*"), packages / "pyarrow", packages / "charset_normalizer"):
+            (link := cluster.lab.folder / "macos" / package.name).symlink_to(package)
+            stack.callback(link.unlink)
+        cluster.run("run --on login --each-row t.csv --header-row 0 echo.py {1} {2}")
     assert (cluster.project / "elements/a.txt_007/printed-output.txt").read_text() == "A 007\n"

@@ -427,6 +427,6 @@ def test_one_note_names_the_files_that_do_not_pass_on(typed, place):
         assert "final" not in done.err
 
 
-def test_webassembly_says_that_links_do_not_pass_on(typed):
-    write({"job.py": STEP + "if step == 1: os.symlink('step', 'latest')" + END})
+def test_webassembly_says_that_a_link_out_of_the_state_does_not_pass_on(typed):
+    write({"job.py": STEP + "if step == 1: os.symlink('missing', 'latest')" + END})
     assert "symbolic links such as" in typed(f"run --here {SMALL} --out ../out job.py").err

@@ -202,7 +202,9 @@ def test_the_last_segment_may_delete_a_voted_restart_file(typed, client, place):
     assert "matches 'total';" in typed(f"{line} total -- sh -c '{script.format('')}'", errors.JobFailed).err
     alone = line.removesuffix(" --vote-on")
     assert "matches 'restart';" in typed(f"{alone} -- sh -c '{script.format('')}'", errors.JobFailed).err
-    linked = typed(f"{line} sum -- sh -c '{script.format('ln -s sum restart')}'", errors.JobFailed)
+    linked = typed(
+        f"{line} sum -- sh -c '{script.format('echo 1 > unvoted; ln -s unvoted restart')}'", errors.JobFailed
+    )
     assert "a pattern names a link" in linked.err
 
 

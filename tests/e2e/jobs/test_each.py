@@ -167,7 +167,7 @@ def test_the_budget_is_for_all_files_and_all_repeats(run, monkeypatch):
     line = f"--each 'in/*' --budget {8 * price} show.wat"
     said = run(line, 36)
     assert 0 < said["paid_micro"] <= 8 * price
-    assert "all files together" in str(run(line, 36))
+    assert "all runs together" in str(run(line, 36))
     assert run("--each 'in/*' show.wat")["paid_micro"] == len(NUMBERS) * price - said["paid_micro"]
 
 

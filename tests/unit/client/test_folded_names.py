@@ -73,7 +73,7 @@ def read_places(saved: list[SavedFile]) -> dict[str, str]:
 def test_inputs_whose_results_would_share_a_directory_are_refused(
     disk: None, inputs: list[str], tmp_path: Path
 ) -> None:
-    drafts = SimpleNamespace(files=describe_files(inputs), names=inputs)
+    drafts = SimpleNamespace(runs=describe_files(inputs), names=inputs)
     with pytest.raises(InvalidField, match=f"cannot tell the path of {inputs[1]}"), open_results(drafts, None):
         pass
 

@@ -16,10 +16,10 @@ from quorate.cli.options.job_options import JobOptions
 from quorate.client.batches.sweeps import fill_columns
 from quorate.client.each.results_index import IndexRow, write_index
 from quorate.client.each.sweep_runs import refuse_placeholders_in_code
+from quorate.client.formatting.run_endings import add_last_error_line
 from quorate.client.results.remarks import find_last_error_line
 
 CLEAN = "name,rate\n007,1e-3\nJosé,0.50\n"
-needs_tables = pytest.mark.slow  # the reader needs pyarrow
 
 
 @pytest.fixture(autouse=True)
@@ -30,6 +30,7 @@ def _project(tmp_path, monkeypatch):
 
 
 def list_runs(table: str | bytes, *arguments: str, **options):
+    pytest.importorskip("pyarrow")
     Path("t.csv").write_bytes(table if isinstance(table, bytes) else table.encode())
     words = ["tool.py", *(arguments or ("{name}", "--rate={rate}"))]
     return find_runs(RunSources(each_row="t.csv"), words, JobOptions(**options), Path("elements"))[0]
@@ -39,7 +40,7 @@ def list_files(runs) -> list[list[str]]:
     return [[file.name for file in run.files] for run in runs]
 
 
-@needs_tables
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "table",
     [
@@ -58,7 +59,7 @@ def test_a_table_as_people_save_it_gives_the_runs_of_the_clean_one(table):
     assert runs[0].folder == "elements/007_1e-3"
 
 
-@needs_tables
+@pytest.mark.slow
 def test_a_workbook_gives_its_cells_as_text():
     xlsxwriter = pytest.importorskip("xlsxwriter")
     with xlsxwriter.Workbook("t.xlsx") as book:
@@ -69,7 +70,7 @@ def test_a_workbook_gives_its_cells_as_text():
     assert [run.fill(["{name}", "{rate}"]) for run in runs] == [["007", "0.125"], ["b", "3"]]
 
 
-@needs_tables
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("table", "arguments", "words"),
     [
@@ -96,14 +97,14 @@ def test_an_unclear_table_is_refused_with_its_cause(table, arguments, words):
     assert words in str(refusal.value)
 
 
-@needs_tables
+@pytest.mark.slow
 def test_the_options_that_an_error_offers_settle_a_doubtful_row():
     for table in ("name,rate\nsmall,m\nb,1\nc,2\nd,3\n", "name,rate\n# a,x\nb,1\nc,2\nd,3\n"):
         assert len(list_runs(table, rows=("2-",), header_row=1)) == 4
         assert len(list_runs(table, skip_rows=("2",))) == 3
 
 
-@needs_tables
+@pytest.mark.slow
 def test_the_directory_of_a_row_depends_on_no_other_row_and_stays_in_its_place():
     cells = ["a_b,c", "a,b_c", "../x,1", ".,.", "-rf,", f"{'x' * 300},1", f"{'x' * 300},2"]
     folders = [run.folder for run in list_runs("\n".join(["name,rate", *cells]), header_row=1, rows=("2-",))]
@@ -112,7 +113,7 @@ def test_the_directory_of_a_row_depends_on_no_other_row_and_stays_in_its_place()
     assert list_runs("name,rate\na,b_c\n")[0].folder == folders[1]
 
 
-@needs_tables
+@pytest.mark.slow
 def test_a_run_gets_the_files_that_its_cells_and_its_arguments_name():
     write(dict.fromkeys(["in/a.fq", "in/b.fq", "a.idx", "more/x", "more/y/z", "ref.fa", "in/c.fq/part"], "x"))
     table = "name,extra\na,./a.idx\nb,more\nc,.\nd,/tmp\ne,ref.fa\n"
@@ -120,7 +121,7 @@ def test_a_run_gets_the_files_that_its_cells_and_its_arguments_name():
     assert list_files(runs) == [["a.idx", "in/a.fq"], ["in/b.fq", "more/x", "more/y/z"], ["in/c.fq/part"], [], []]
 
 
-@needs_tables
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "cell", ["../outside.txt", "ABSOLUTE", "link.txt", ".env", "id_rsa", "../project", "alias", "-n"]
 )
@@ -206,3 +207,9 @@ def test_the_index_replaces_only_itself():
 )
 def test_the_last_error_line_is_the_programs_own(log, line):
     assert find_last_error_line(log) == line
+
+
+@pytest.mark.parametrize(("log", "count"), [(b"solver diverged\n", 1), (b"ValueError: solver diverged\n", 0)])
+def test_a_line_is_added_only_if_the_error_does_not_quote_it_anyway(log, count):
+    add_last_error_line(error := errors.JobFailed("it failed"), log, None)
+    assert error.message.count("solver diverged") == count

@@ -19,16 +19,16 @@ from quorate.privacy.claims import build_output
 
 def select(targets: dict[str, str], vote_on: tuple[str, ...] = ()) -> list[str]:
     written = ["out/3.ckpt", "log", ".outside/0/tmp/a", ".packages/record"]
-    return [link.path for link in select_symlinks(targets, written, ["input"], vote_on, ["", "/work"])]
+    return [link.path for link in select_symlinks(targets, written, ["input"], vote_on, ["", "/job"])]
 
 
-@pytest.mark.parametrize("target", ["3.ckpt", "./3.ckpt", "../input", "/work/log", "../out/", "..", "../tmp/a"])
+@pytest.mark.parametrize("target", ["3.ckpt", "./3.ckpt", "../input", "/job/log", "../out/", "..", "../tmp/a"])
 def test_a_link_within_the_state_passes(target):
     assert select({"out/last": target}) == ["out/last"]
 
 
 @pytest.mark.parametrize(
-    "target", ["4.ckpt", "last", "../../log", "/log", "/worklog", "/etc/passwd", "../.packages/record", "\udc80"]
+    "target", ["4.ckpt", "last", "../../log", "/log", "/joblog", "/etc/passwd", "../.packages/record", "\udc80"]
 )
 def test_a_link_to_anything_else_does_not(target):
     assert select({"out/last": target}) == []

@@ -28,6 +28,7 @@ from quorate.client.wall_clock import now_ms
 from quorate.execute.slurm.commands import parse_options
 from quorate.files.file_formatting import some
 from quorate.files.project_files import SAVED_COMMAND_FILE
+from quorate.model.runs.step_array import decode_array
 from quorate.publishing.private_data.decisions import Decisions, read_decisions
 from quorate.publishing.project_record import ProjectRecord
 from quorate.publishing.projects.project_lock import choose_time_zone
@@ -73,7 +74,7 @@ def start_run(
     files.require_sent(searched, "withhold", "to search the bundle for its rows")
     hosted = {"lasting": lasting, "private_outputs": decisions.private_outputs}
     if isinstance(wanted, HostedResultOptions) and wanted.rows:
-        files.require_sent(wanted.rows.files, "each-row", "for an element")
+        files.require_sent(decode_array(wanted.rows.encode()).files, "each-row", "for an element")
     with tempfile.NamedTemporaryFile(buffering=0) as given:
         given.write(request.inputs[0])
         options = dataclasses.replace(

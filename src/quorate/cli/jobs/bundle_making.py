@@ -10,6 +10,8 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
+import msgspec
+
 from quorate import errors
 from quorate.cli.jobs.job_draft import draft_request, request_of
 from quorate.cli.jobs.job_ids import job_named, with_sender
@@ -40,7 +42,7 @@ from quorate.files.job_paths import name_of
 from quorate.files.project_files import SAVED_COMMAND_FILE
 from quorate.files.user_notes import ImportantNote
 from quorate.model.program import NATIVE
-from quorate.model.runs.step_array import StepArray
+from quorate.model.runs.step_array import StepArray, decode_array
 from quorate.publishing import making
 from quorate.publishing.making import BundleMaker, FirstRun, LocalRunner
 from quorate.publishing.private_data.decisions import Consent, Decisions, read_decisions
@@ -111,7 +113,8 @@ def run_project(
     destination(result_options.out)  # validate the options before logging in to the host
     parse_array(result_options.seeds, "", options.seed)
     if result_options.each_row:
-        result_options = HostedResultOptions(**vars(result_options), rows=_read_array(words, options, result_options))
+        rows = msgspec.json.encode(_read_array(words, options, result_options)).decode()
+        result_options = HostedResultOptions(**vars(result_options), rows=rows)
     remember_links(options.dir)
     options = forced_here(options)
     return start_run(request_of(options, words, "project"), options, result_options, output, clock_ms, on_drafted)
@@ -120,6 +123,8 @@ def run_project(
 def _read_array(words: Sequence[str], options: JobOptions, result_options: RunResultOptions) -> StepArray | None:
     if not result_options.each_row:
         return parse_array(result_options.seeds, result_options.each, options.seed)
+    if isinstance(result_options, HostedResultOptions):
+        return decode_array(result_options.rows.encode())
     from quorate.cli.jobs.sweep_options import read_row_array  # slow import
 
     require_compatible(list_typed(result_options))  # the saved command may have --seeds or --each
@@ -146,7 +151,7 @@ def run_steps(
         has_new_clock=result_options.new_clock,
         is_forced=result_options.force,
         wants_plain_run=result_options.plain_run,
-        array=hosted.rows if hosted and hosted.rows else _read_array(words, options, result_options),
+        array=_read_array(words, options, result_options),
         excluded=[Path(SAVED_COMMAND_FILE)],
     )
     if options.away:

@@ -28,7 +28,7 @@ from quorate.cli.options.option_checks import (
 )
 from quorate.cli.options.usage_errors import WrongUsage
 from quorate.cli.terminal import render
-from quorate.client.batches.sweeps import LAYOUT_OPTIONS
+from quorate.client.batches.table_layout import LAYOUT_OPTIONS
 from quorate.client.drafting.input_sources import is_contract
 from quorate.client.drafting.proof_choice import unprovable
 from quorate.client.drafting.request_to_job import is_function

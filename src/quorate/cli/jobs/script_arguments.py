@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from quorate.cli.options.converters import typed_path
 from quorate.cli.options.usage_errors import TAKE_PROGRAMS, WrongUsage
 from quorate.cli.terminal.confirmation import command_of
-from quorate.client.batches.sweeps import LAYOUT_OPTIONS
+from quorate.client.batches.table_layout import LAYOUT_OPTIONS
 
 if TYPE_CHECKING:
     from quorate.scripts.languages.python.declared_options import DeclaredOptions

@@ -16,7 +16,8 @@ from quorate.cli.options.batch_options import RunSources
 from quorate.cli.options.bundle_options import RunResultOptions
 from quorate.cli.options.job_options import JobOptions
 from quorate.cli.options.option_checks import list_typed
-from quorate.client.batches.sweeps import LAYOUT_OPTIONS, Sweep
+from quorate.client.batches.sweeps import Sweep
+from quorate.client.batches.table_layout import LAYOUT_OPTIONS
 from quorate.client.each.file_drafts import EachRun, describe_sweep, find_files
 from quorate.client.each.sweep_runs import add_named_files, list_row_runs, list_seed_runs, refuse_placeholders_in_code
 from quorate.files.file_formatting import file_size, plural, some

@@ -8,7 +8,6 @@ from cyclopts import Group, Parameter
 
 from quorate.cli.options.job_options import ResultOptions
 from quorate.cli.options.modes import NATIVE_PROJECTS, Mode, Scope
-from quorate.model.runs.step_array import StepArray
 
 PUBLISHING = Group("Publishing", sort_key=1.5)
 HOSTS = Group("Servers, clusters and arrays", sort_key=1.6)
@@ -78,8 +77,8 @@ class HostedResultOptions(RunResultOptions):
     lasting: tuple[str, ...] = ()
     """The paths that the project withholds from all its bundles, besides its `private_outputs`."""
     private_outputs: tuple[str, ...] = ()  # the outputs that the project keeps out of its bundles
-    rows: StepArray | None = None
-    """The runs of --each-row. The host may lack the packages that read a table."""
+    rows: str = ""
+    """The runs of --each-row, as the JSON of a `StepArray`. The host may lack the packages that read a table."""
     saved: list[Path] = field(default_factory=list)
     """The run appends the paths of the results that it saves."""
 

@@ -11,7 +11,7 @@ from quorate.cli.options.bundle_options import RunResultOptions
 from quorate.cli.options.job_options import KEY_SCOPE, JobOptions
 from quorate.cli.options.modes import MODES, NATIVE_PROJECTS, Mode, Scope
 from quorate.cli.terminal import render
-from quorate.client.batches.sweeps import LAYOUT_OPTIONS
+from quorate.client.batches.table_layout import LAYOUT_OPTIONS
 from quorate.errors import ContradictoryOptions, InvalidField, UserError
 
 SCOPES: dict[str, Scope] = {

@@ -11,8 +11,6 @@ from quorate.model.runs.step_array import PLACEHOLDER
 
 RUNS_MAX = 100_000
 SEED_COLUMN = "seed"
-LAYOUT_OPTIONS = ("separator", "quotes", "header_row", "encoding", "sheet", "rows", "skip_rows", "uneven")
-"""The options of a table's reader that `--each-row` takes. They say where the cells are, and change no run."""
 _BRACES = re.compile(r"\{\{|\}\}|\{([^{}]*)\}")
 
 

@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from quorate import errors
-from quorate.client.batches.sweeps import LAYOUT_OPTIONS
+from quorate.client.batches.table_layout import LAYOUT_OPTIONS
 from quorate.client.chains.store import Chain, SegmentOutput
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import needs_fuel_first

@@ -15,13 +15,13 @@ from quorate import errors
 from quorate.client.blocking import Quorate
 from quorate.client.draft import Draft
 from quorate.client.each.file_results import Ending, measure_results
-from quorate.client.formatting.run_endings import find_run_error
+from quorate.client.formatting.run_endings import add_last_error_line, find_run_error
 from quorate.client.functions.part_window import Part, StartedPart
 from quorate.client.local.local_run import RanHere
 from quorate.client.local.run_errors import error_of
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
-from quorate.client.results.remarks import Remark, find_last_error_line, find_missing_file, split_off_remarks
+from quorate.client.results.remarks import Remark, find_missing_file, split_off_remarks
 from quorate.client.results.result import Result
 from quorate.client.results.result_files import SavedFile
 from quorate.execute.kinds import kind_of
@@ -187,9 +187,8 @@ class RunWork:
             is_late = log.endswith(LIMIT_REMARK % b"time")  # a segment has the same status at its time limit
             if error and element.status == RunStatus.OUT_OF_FUEL and has_bought_fuel and not is_late:
                 error.fix = "run it again with a higher --budget"
-            # Nobody sees the log of a run in a batch, and an exit code does not say what went wrong.
-            if error and not self.show and (line := find_last_error_line(log)) and line not in error.message:
-                error.message += f"; its last error line is: {line}"
+            if error and not self.show:  # nobody sees the log of a run in a batch
+                add_last_error_line(error, log, started.draft.origin)
             return error
 
         return self._keep(started, elements, logs, explain, result.paid_micro)

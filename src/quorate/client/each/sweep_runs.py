@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from quorate.client.batches.sweeps import (
-    LAYOUT_OPTIONS,
     RUNS_MAX,
     SEED_COLUMN,
     Sweep,
@@ -20,6 +19,7 @@ from quorate.client.batches.sweeps import (
     fill_columns,
     list_placeholders,
 )
+from quorate.client.batches.table_layout import LAYOUT_OPTIONS
 from quorate.client.drafting.shell_commands import find_inline_code
 from quorate.crypto.digests import digest
 from quorate.errors import BadTable, InvalidField, PolicyRefused

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from quorate import errors
 from quorate.client.formatting.units import printable, short, size
-from quorate.client.results.remarks import split_off_remarks
+from quorate.client.results.remarks import find_last_error_line, split_off_remarks
 from quorate.files.file_formatting import some
 from quorate.model.job_parts.media_types import is_of_media
 from quorate.model.program import CONTAINER_KINDS, NATIVE
@@ -140,6 +140,13 @@ def program_error(
     if not fix and view.job and log.strip():
         fix = f"read the log with quorate logs {short(view.job)}"
     return with_price(errors.JobFailed(f"the program {message}", field="job", fix=fix), view)
+
+
+def add_last_error_line(error: errors.JobFailed, log: bytes, origin: Origin | None) -> None:
+    """Quote the program's last line in its error, unless the error has already taken a reason from the log."""
+    reason, _ = _from_log("", log, origin is not None and origin.is_native)
+    if not reason and (line := find_last_error_line(log)):
+        error.message += f"; its last error line is: {line}"
 
 
 def _from_log(ended: str, log: bytes, is_native: bool) -> tuple[str, str]:
