@@ -245,7 +245,9 @@ class Sieve:
 
     def tell(self, note: Callable[[str], None], advice: str = "pass one with --file or --dir to send it") -> None:
         """Warn of the entries that were left out, and of code that is sent although it seems to contain a password."""
-        if names := sorted(set(self.left_out), key=lambda name: (name.count("/"), name)):
+        if indexes := sorted({name for name in self.left_out if _is_index(Path(name))}):
+            note(ImportantNote(f"left out, as the index of a batch: {some(indexes, 8)}; {advice}"))
+        if names := sorted(set(self.left_out).difference(indexes), key=lambda name: (name.count("/"), name)):
             note(ImportantNote(f"left out, as keys, credentials or tool directories: {some(names, 8)}; {advice}"))
         if names := sorted(set(self.code_with_passwords)):
             note(ImportantNote(f"including {some(names, 8)}, although a URL there seems to contain a password"))

@@ -22,9 +22,10 @@ def imitate(monkeypatch, cgroups: str, *, kills="no", lingers="no", has_manager=
         "show-user": lingers,
         "--user": "" if has_manager else None,
     }
-    monkeypatch.setattr(login_sessions.getpass, "getuser", lambda: "ada")
     monkeypatch.setattr(login_sessions, "_read_cgroups", lambda process: node if process == 2 else cgroups)
-    monkeypatch.setattr(login_sessions, "_query", lambda program, verb, *rest: answers[verb])
+    monkeypatch.setattr(
+        login_sessions, "_query", lambda program, verb, *rest: "ada" if program == "id" else answers[verb]
+    )
 
 
 @pytest.mark.parametrize(

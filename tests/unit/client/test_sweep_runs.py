@@ -18,6 +18,8 @@ from quorate.client.each.results_index import IndexRow, write_index
 from quorate.client.each.sweep_runs import refuse_placeholders_in_code
 from quorate.client.formatting.run_endings import add_last_error_line
 from quorate.client.results.remarks import find_last_error_line
+from quorate.scripts.excluded_files import Sieve
+from quorate.scripts.job_files import listed
 
 CLEAN = "name,rate\n007,1e-3\nJosé,0.50\n"
 
@@ -123,10 +125,10 @@ def test_a_run_gets_the_files_that_its_cells_and_its_arguments_name():
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "cell", ["../outside.txt", "ABSOLUTE", "link.txt", ".env", "id_rsa", "../project", "alias", "-n"]
+    "cell", ["../outside.txt", "ABSOLUTE", "link.txt", ".env", "id_rsa", "../project", "alias", "-n", "more"]
 )
 def test_a_cell_cannot_send_a_file_from_outside_or_a_secret(cell):
-    write({"../outside.txt": "x", ".env": "x", "id_rsa": "x", ".hidden/a": "x", "-n": "x"})
+    write({"../outside.txt": "x", ".env": "x", "id_rsa": "x", ".hidden/a": "x", "-n": "x", "more/.private": "x"})
     Path("alias").symlink_to(".hidden")
     Path("link.txt").symlink_to("../outside.txt")
     with pytest.raises((errors.InvalidField, errors.PolicyRefused), match="for row 2"):
@@ -143,6 +145,9 @@ def test_a_cell_stays_text_and_doubled_braces_are_plain():
         ("sh -c {x}", True),
         ("env A=1 /bin/bash -euo pipefail -c {x}", True),
         ("bash -c -e {x}", True),
+        ("bash -m -c {x}", True),
+        ("Rscript --vanilla fit.R -e {x}", False),
+        ("julia -p {x} fit.jl", False),
         ("python3 -c {x}", True),
         ("Rscript -e library(a) -e {x}", True),
         ("bash --rcfile rc.sh -c {x}", True),
@@ -186,6 +191,15 @@ def test_an_earlier_batch_leaves_the_index_of_a_later_command():
     path = write_index(Path("elements"), ["later"], [])
     assert write_index(Path("elements"), ["earlier"], [], path.stat().st_mtime_ns - 1) is None
     assert write_index(Path("elements"), ["later"], [], 0) == path
+
+
+def test_a_directory_is_sent_without_the_index_and_says_so():
+    write_index(Path("elements"), [], [])
+    notes = []
+    sieve = Sieve()
+    assert listed((), ["."], sieve) == []
+    sieve.tell(notes.append)
+    assert [note.partition(";")[0] for note in notes] == ["left out, as the index of a batch: elements.csv"]
 
 
 def test_the_index_replaces_only_itself():

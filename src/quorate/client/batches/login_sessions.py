@@ -7,7 +7,6 @@ itself ends with the user's last session, unless the user has enabled *lingering
 
 from __future__ import annotations
 
-import getpass
 import os
 import re
 import subprocess
@@ -50,7 +49,7 @@ def _kills_sessions() -> bool:
     """Return whether systemd ends this user's processes with their login session, by the rules of logind.conf."""
     shown = _query("loginctl", "show-session", "--all")  # without a session's name, these are the manager's settings
     settings = dict(line.partition("=")[::2] for line in (shown or "").splitlines())
-    user = getpass.getuser()
+    user = _query("id", "--user", "--name")
     if user in (settings.get("KillExcludeUsers") or "root").split():
         return False
     if only := settings.get("KillOnlyUsers"):

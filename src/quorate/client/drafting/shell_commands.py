@@ -11,7 +11,7 @@ import os
 import re
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Sequence
-from itertools import pairwise
+from itertools import pairwise, takewhile
 from pathlib import Path
 
 from quorate.files.file_formatting import quote_words, some
@@ -28,9 +28,12 @@ OPTIONS_MAX = 6
 _RUNS_TEXT = re.compile(r"-[a-zA-Z]*c[a-zA-Z]*")
 _CODE_OPTIONS = {
     rf"{'|'.join(SHELLS)}|t?csh|fish|(python|pypy)[0-9.]*": r"-[a-zA-Z]*c[a-zA-Z]*|--command",
-    r"R|Rscript|julia|node|perl|ruby|octave(-cli)?": r"-[a-zA-Z]*[eE]|-p|--eval|--print",
+    r"R|Rscript|julia|perl|ruby|octave(-cli)?": r"-[a-zA-Z]*[eE]|--eval|--print",
+    r"node": r"-e|-p|--eval|--print",
 }
 """For shells and interpreters, the options after which an argument is code."""
+_TAKE_SCRIPTS = ("--rcfile", "--init-file", "--load", "--require", "-L", "-r")
+"""Options whose value is a script that runs before the code."""
 _SCRIPT = re.compile(r"(?i)[^\s;(]+\.(sh|bash|csh|py|r|jl|js|pl|rb|m)")
 _SHEBANG = re.compile(rb"#![^\n]*[/ ](%s)\b" % "|".join(SHELLS).encode())
 _SUFFIX = re.compile(r"\.\w+")
@@ -101,7 +104,10 @@ def find_inline_code(command: Sequence[str]) -> list[str]:
     for start, program in enumerate(map(os.path.basename, command)):
         for programs, option in _CODE_OPTIONS.items():
             if re.fullmatch(programs, program):
-                code += _find_code_words(command[start + 1 :], option, is_repeatable="--eval" in option)
+                arguments = command[start + 1 :]
+                if program.startswith("py"):  # what follows -m belongs to the module
+                    arguments = list(takewhile(lambda word: word != "-m", arguments))
+                code += _find_code_words(arguments, option, is_repeatable="--eval" in option)
     return code
 
 
@@ -112,8 +118,6 @@ def _find_code_words(arguments: Sequence[str], option: str, *, is_repeatable: bo
     """
     expects_code = False
     for before, word in pairwise(["", *arguments]):
-        if word == "-m":  # the rest belongs to a module
-            return
         if word.startswith(("-", "+")):
             name, _, value = word.partition("=")
             if value and re.fullmatch(option, name):
@@ -124,7 +128,7 @@ def _find_code_words(arguments: Sequence[str], option: str, *, is_repeatable: bo
             if not is_repeatable:
                 return
             expects_code = False
-        elif not before.startswith(("-", "+")) or (_SCRIPT.fullmatch(word) and not before.startswith("--")):
+        elif not before.startswith(("-", "+")) or (_SCRIPT.fullmatch(word) and before not in _TAKE_SCRIPTS):
             return
 
 

@@ -25,7 +25,7 @@ from quorate.crypto.digests import digest
 from quorate.errors import BadTable, InvalidField, PolicyRefused
 from quorate.files.file_formatting import printable, some
 from quorate.model.runs.workspace import TEXT_MAX, path_problem
-from quorate.scripts.excluded_files import is_secret
+from quorate.scripts.excluded_files import Sieve, is_secret
 from quorate.scripts.job_files import is_below, listed
 
 if TYPE_CHECKING:
@@ -141,7 +141,7 @@ def add_named_files(sweep: Sweep, arguments: Sequence[str], shared: Sequence[str
         if not is_named or any(f"{path}/".startswith(f"{other}/") for other in shared):
             return ()
         _require_sendable(text, path)
-        return (path,) if os.path.isfile(path) else tuple(file.path for file in listed((), [f"./{path}"]))
+        return (path,) if os.path.isfile(path) else _list_directory(path)
 
     runs = []
     for run in sweep.runs:
@@ -154,6 +154,16 @@ def add_named_files(sweep: Sweep, arguments: Sequence[str], shared: Sequence[str
             raise
         runs.append(msgspec.structs.replace(run, files=tuple(sorted(files))))
     return msgspec.structs.replace(sweep, runs=runs)
+
+
+def _list_directory(path: str) -> tuple[str, ...]:
+    """Return the files below a directory. Raises PolicyRefused if it has one that a run must not get unnamed."""
+    sieve = Sieve()
+    files = tuple(file.path for file in listed((), [f"./{path}"], sieve))
+    if guarded := [*sieve.left_out, *(name for name in files if "/." in name)]:
+        message = f"{printable(path)} has {some(guarded)}, which is hidden, or seems to hold keys"
+        raise PolicyRefused(message, fix=f"move that away, or send the directory to all with --dir {printable(path)}")
+    return files
 
 
 def _list_own_words(sweep: Sweep, run: SweepRun, arguments: Sequence[str]) -> Iterator[str]:
