@@ -147,7 +147,9 @@ def test_only_the_browser_with_the_code_gets_in(board: Dashboard, jobs: dict[str
             for path in PAGES
         } == {401}
         stranger.cookies = board.http.cookies  # as a server on another port gets them
-        assert {stranger.post(path.format(job=jobs["done"], service="book")).status_code for path in BUTTONS} == {401}
+        assert {
+            stranger.post(path.format(job=jobs["done"], service="book", batch="0")).status_code for path in BUTTONS
+        } == {401}
         page = f"/jobs/{jobs['done']}"
         assert ['id="output"' in one.get(page).text for one in (board.http, stranger)] == [True, False]
         assert stranger.get(page, headers={"quorate-form": ""}).status_code == 401
@@ -317,7 +319,10 @@ def test_nonsense_is_refused_in_words(board: Dashboard) -> None:
                 value,
             )
         for path in BUTTONS.keys() - {"/node/drain"}:
-            assert board.http.post(path.format(job="zz", service="zz"), data=fields).status_code < 500, (path, value)
+            assert board.http.post(path.format(job="zz", service="zz", batch="zz"), data=fields).status_code < 500, (
+                path,
+                value,
+            )
     broken = {"content-type": "multipart/form-data; boundary=x"}
     assert (
         "form: the submitted form cannot be parsed" in board.http.post("/verify", content=b"--y", headers=broken).text

@@ -239,3 +239,10 @@ def test_another_format_of_a_document(author):
     write({"paper.Rmd": "---\ntitle: Eggs\noutput: pdf_document\n---\n```{r}\n6 * 7\n```\n"})
     publish_and_rerun(author, "--render-to html paper.Rmd")
     assert b"[1] 42" in read_bundle("out/")["paper.html"]
+
+
+@covers("--each-row")
+def test_the_rows_of_a_table_are_published(author):
+    write({"a.py": "import sys\nprint(2 * int(sys.argv[1]))\n", "t.csv": "number\n3\n04\n"})
+    publish_and_rerun(author, "--each-row t.csv a.py {number}")
+    assert Path("elements/04/printed-output.txt").read_text() == "8\n"
