@@ -127,6 +127,10 @@ def test_every_acknowledged_block_survives_the_loss_of_the_server(seed: int) -> 
             assert server(world).role.state.height >= acknowledged
             for computer in keepers:
                 await computer.start()
+            # The other keeper may hold one more save, which nobody acknowledged. The operator then has to decide.
+            await until(lambda work=work: work.done() or "older than" in problems(world))
+            if "older than" in problems(world):
+                consent(world)
             await work
             await run_job(world)
         assert (await world.customers[0].receipt(early)).settlement == receipt.settlement
