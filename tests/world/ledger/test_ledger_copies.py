@@ -87,6 +87,11 @@ async def run_job(world: World) -> str:
     return job
 
 
+async def finish_and_run_job(world: World, work: asyncio.Future) -> None:
+    await work
+    await run_job(world)
+
+
 def watch_heights(world: World) -> list[int]:
     """Return a list that gets the height of every checkpoint that the sequencer sends."""
     heights: list[int] = []
@@ -128,11 +133,11 @@ def test_every_acknowledged_block_survives_the_loss_of_the_server(seed: int) -> 
             for computer in keepers:
                 await computer.start()
             # The other keeper may hold one more save, which nobody acknowledged. The operator then has to decide.
-            await until(lambda work=work: work.done() or "older than" in problems(world))
+            rest = asyncio.ensure_future(finish_and_run_job(world, work))
+            await until(lambda rest=rest: rest.done() or "older than" in problems(world))
             if "older than" in problems(world):
                 consent(world)
-            await work
-            await run_job(world)
+            await rest
         assert (await world.customers[0].receipt(early)).settlement == receipt.settlement
         assert check(receipt, network=world.town.network).outcome == "valid"
 
