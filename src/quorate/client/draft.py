@@ -196,6 +196,8 @@ class Draft:
         scratch_bytes: The size that the run's files may have on a provider's disk, which `Client.fit` chooses. With 0,
             they count as memory.
         segment: The job's number in a chain of checkpoints, counted from 1, or 0 if it is not part of one.
+        copies: With the proof `confirm`, how many operators must give the same result in turn, and otherwise 0. Only a
+            batch can run such a draft.
     """
 
     program: Program
@@ -246,6 +248,7 @@ class Draft:
     votes_on_files: bool = False
     scratch_bytes: int = field(default=0, repr=False)
     segment: int = field(default=0, repr=False)
+    copies: int = field(default=0, repr=False)
 
     def __post_init__(self) -> None:
         self.require_protections()
@@ -414,6 +417,8 @@ class Draft:
         del rest["scratch_bytes"]  # it follows the offers, which may have changed by the next submission
         if not self.local_files:  # earlier releases have stored fingerprints without this field
             del rest["local_files"]
+        if not self.copies:  # and without this one
+            del rest["copies"]
         del rest["needs_fit"]  # a draft is the same job before and after `Client.fit`
         del rest["votes_on_files"]  # they lack this field too, and the input has the patterns
         del rest["segment"]  # the input has this number too

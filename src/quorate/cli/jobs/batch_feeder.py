@@ -65,12 +65,16 @@ def _open_work(batch: Batch, redraft: Callable[[], FileDrafts]) -> Iterator[RunW
     """Yield the work for the batch's kind. Its imports are slow, and only the process that works needs them."""
     from quorate.client.chains.chain_runs import ChainDrafts, ChainWork
     from quorate.client.each.call_runs import CallWork
+    from quorate.client.each.confirmed_runs import SingleWork
     from quorate.client.each.file_results import open_results
     from quorate.client.each.run_work import RunEndings, RunWork
 
     order = batch.read_order()
     if order.kind is BatchKind.CALLS:
         yield CallWork(batch)
+        return
+    if order.kind is BatchKind.JOB:
+        yield SingleWork(batch)
         return
     if order.kind is BatchKind.CHAIN:
         yield ChainWork(ChainDrafts(batch, redraft), RunEndings(), batch)
@@ -92,12 +96,14 @@ def _open_work(batch: Batch, redraft: Callable[[], FileDrafts]) -> Iterator[RunW
 def _feed(batch: Batch) -> None:
     from quorate.client.blocking import connect
     from quorate.client.each.batch_runs import feed_batch
+    from quorate.client.each.confirmed_runs import feed_confirmed_batch
 
+    feed = feed_confirmed_batch if batch.read_order().confirm else feed_batch
     redraft = cache(lambda: _redraft(batch, batch.read_order()))
     while batch_process.is_wanted(batch):
         try:
             with _open_work(batch, redraft) as work, connect() as compute:
-                feed_batch(compute, batch, work, partial(batch_process.is_wanted, batch))
+                feed(compute, batch, work, partial(batch_process.is_wanted, batch))
             return
         except errors.DiskFull as error:  # its fix is for a command that has ended
             _pause(batch, f"free disk space: {error.message}")

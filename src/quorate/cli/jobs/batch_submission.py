@@ -14,6 +14,7 @@ from quorate import errors
 from quorate.api.error_codes import error_named
 from quorate.cli.jobs import run_summary
 from quorate.cli.jobs.each_run import draft_each
+from quorate.cli.jobs.quote import print_confirm_offer
 from quorate.cli.jobs.result_output import destination
 from quorate.cli.jobs.sweep_options import find_runs
 from quorate.cli.options.batch_options import BatchOptions, RunSources
@@ -21,6 +22,8 @@ from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.options.job_options import JobOptions
 from quorate.cli.options.option_checks import list_typed
 from quorate.cli.terminal import foreground, render
+from quorate.client.batches.confirm_terms import ConfirmOdds, ConfirmTerms, describe_disputes, share_budget
+from quorate.client.batches.copy_store import CopyStore
 from quorate.client.batches.quoted_odds import (
     SEGMENTS_ADD_UP,
     BatchOdds,
@@ -40,8 +43,8 @@ from quorate.client.batches.records import (
     find_batch,
     list_batches,
 )
-from quorate.client.batches.starting import BatchRequest, Launch, launch_batch
-from quorate.client.batches.terms import compute_batch_most_micro, compute_most_micro, read_vote_terms
+from quorate.client.batches.starting import BatchRequest, Launch, choose_confirm_terms, launch_batch
+from quorate.client.batches.terms import SEGMENTS_DEFAULT, compute_batch_most_micro, compute_most_micro, read_vote_terms
 from quorate.client.blocking import connect
 from quorate.client.chains.chain_runs import list_emptied_runs, require_same_terms, store_terms, with_proof
 from quorate.client.chains.rules import COUNT_STEPS, FUEL_FIRST, KEPT_PACKAGES, start_chain
@@ -58,6 +61,7 @@ from quorate.market.amount_formatting import in_credits
 from quorate.model.responses.views import Risk
 from quorate.model.runs.step_array import ELEMENTS_FOLDER
 from quorate.model.units import MicroCredits
+from quorate.verify.confirmation.state import Pool
 from quorate.verify.methods import OWN
 
 LOW_BALANCE = "your balance is below the highest price of one run, so one job runs at a time, with less fuel"
@@ -103,6 +107,7 @@ class _EachRequest(BatchRequest):
         self._words = words
         self._options = options
         self._wanted = wanted
+        self.is_forced = wanted.force
         self._output = output
         self._out = destination(wanted.out).folder
         self._results = (self._out or Path()) / ELEMENTS_FOLDER
@@ -118,7 +123,7 @@ class _EachRequest(BatchRequest):
             self.digest = digest("draft", self.drafts.identity, place, os.fsencode(source)).hex()
             earlier = None if wanted.force else find_batch(self.digest[:ID_CHARACTERS])
             self._asked = draft_first_job(_draft_largest(self.drafts), options, earlier)
-            self._fitted = fit_first_job(self._asked, COLLUDERS_PER_MILLE)
+            self._fitted = fit_first_job(self._asked, COLLUDERS_PER_MILLE, len(runs))
         self._are_chains = bool(self._asked.segment)
         self._emptied = _continue_chains(earlier, self.drafts) if earlier and self._are_chains else set()
 
@@ -137,8 +142,9 @@ class _EachRequest(BatchRequest):
             fix = "restore them to continue it, or pass --force to run everything again"
             raise errors.ContradictoryOptions(message, field="each", fix=fix)
         runs = [BatchRun(place, run.name, drafts.names[place]) for place, run in enumerate(drafts.runs)]
+        own_jobs = set(CopyStore(batch).read_used_jobs().values()) if batch.exists() else set()
         with open_results(drafts, self._out) as saved:
-            self.missing = saved.list_missing(is_forced=is_forced)
+            self.missing = saved.list_missing(is_forced=is_forced, own_jobs=own_jobs)
         self._emptied &= {drafts.names[place] for place in self.missing}
         if not has_same_settings or (self._are_chains and is_forced):  # none of the earlier jobs is of any use
             return runs
@@ -146,14 +152,15 @@ class _EachRequest(BatchRequest):
         return [fresh if fresh.digest in self._emptied else run for fresh, run in zip(runs, planned, strict=True)]
 
     def store(self, batch: Batch, runs: Sequence[BatchRun]) -> BatchOrder:
+        confirm = find_confirm_terms(self._fitted, batch)
         if not self._output.json:
-            announce(self._fitted, len(runs))
+            announce(self._fitted, len(runs), confirm)
         if self._are_chains:
             kept = () if self._wanted.force else {*self.drafts.names} - self._emptied
             with connect() as compute:
                 store_terms(compute, batch, self._asked, self._fitted.draft, kept)
         return msgspec.structs.replace(
-            build_order(self.digest, self._words, self._options, self._fitted),
+            build_order(self.digest, self._words, self._options, self._fitted, confirm),
             name=self.drafts.template.name,
             pattern=self._wanted.each or "",
             seeds=self._wanted.seeds or "",
@@ -185,7 +192,9 @@ def note_kept_packages(batch: Batch, packages: str) -> None:
         render.note_field("note", KEPT_PACKAGES)
 
 
-def build_order(name: str, words: Sequence[str], options: JobOptions, fitted: Fitted) -> BatchOrder:
+def build_order(
+    name: str, words: Sequence[str], options: JobOptions, fitted: Fitted, confirm: ConfirmTerms | None
+) -> BatchOrder:
     """Return the order, still without files, of the batch whose digest is `name` and whose first job is `fitted`."""
     return BatchOrder(
         name=fitted.draft.name,
@@ -202,7 +211,16 @@ def build_order(name: str, words: Sequence[str], options: JobOptions, fitted: Fi
         digest=name,
         image=fitted.draft.origin.image if fitted.draft.origin else None,
         checkpoint_exit_code=options.checkpoint_exit_code or 0,
+        confirm=confirm,
     )
+
+
+def find_confirm_terms(fitted: Fitted, batch: Batch | None = None) -> ConfirmTerms | None:
+    """Return the terms for a first job that has copies, or else None. Raises CohortTooLarge."""
+    if not fitted.draft.copies:
+        return None
+    with connect() as compute:
+        return choose_confirm_terms(compute, fitted, batch)
 
 
 def describe_started(launch: Launch, what: str) -> Submitted:
@@ -224,24 +242,27 @@ def _require_own_directory(batch: Batch, results: Path) -> None:
             raise errors.WorldError(f"batch {other.id} is writing its results to {results}/", field="out", fix=fix)
 
 
-def announce(fitted: Fitted, runs: int) -> None:
+def announce(fitted: Fitted, runs: int, confirm: ConfirmTerms | None) -> None:
     """Print who can read the files, what one run can cost, and the odds of wrong results among this many `runs`."""
     usual = dataclasses.replace(fitted.draft, hold="usual", budget_micro=MicroCredits(BUDGET_DEFAULT_MICRO))
     run_summary.announce(usual, fitted.quote)
     if not run_summary.limit_matters(usual):
         most = in_credits(compute_most_micro(fitted.quote), rough=True)
-        job = "segment" if usual.segment else "run"
+        job = "copy" if confirm else "segment" if usual.segment else "run"
         render.note_field("price", f"a {job} pays for the work that it does, and at most {most} at its limits")
     if usual.segment and usual.is_here:
         render.note_field("here", STAYS_HERE)
     if fitted.draft.hold == "shrunk":
         render.note_field("note", LOW_BALANCE)
-    risk = fitted.quote.risk
+    risk = None if confirm else fitted.quote.risk
+    if confirm:
+        render.note_field("copies", describe_disputes(confirm.pool))
+        render.note_field("odds", _describe_bound(confirm.pool, COLLUDERS_PER_MILLE, runs, usual))
     if risk and (line := _describe_odds(risk, runs, are_chains=bool(usual.segment))):
         render.note_field("odds", line)
     if advice := describe_safer_vote(risk):
         render.note_field("safer", advice)
-    if usual.segment and usual.proof.replicas > 1:
+    if usual.segment and (confirm or usual.proof.replicas > 1):
         render.note_field("note", COUNT_STEPS)
     if needs_fuel_first(usual):
         render.note_field("note", FUEL_FIRST)
@@ -249,6 +270,13 @@ def announce(fitted: Fitted, runs: int) -> None:
 
 def _describe_odds(risk: Risk, runs: int, *, are_chains: bool) -> str:
     return describe_chain_odds(risk) if are_chains else describe_batch_odds(risk, runs)
+
+
+def _describe_bound(pool: Pool, colluders_per_mille: int, runs: int, first: Draft) -> str:
+    odds = ConfirmOdds.of(pool, colluders_per_mille, runs)
+    if first.segment:
+        return odds.describe(None, "any segment, however many there are,")
+    return odds.describe(runs) if runs > 1 else odds.describe(None, "the result")
 
 
 def _draft_largest(drafts: FileDrafts) -> Draft:
@@ -265,12 +293,14 @@ def draft_first_job(draft: Draft, options: JobOptions, earlier: Batch | None) ->
     return first
 
 
-def fit_first_job(first: Draft, colluders_per_mille: int) -> Fitted:
-    """Return the job fitted to the network. Raise a UserError if it cannot run now."""
+def fit_first_job(first: Draft, colluders_per_mille: int, runs: int = 1) -> Fitted:
+    """Return one job of this many `runs`, fitted to the network. Raise a UserError if it cannot run now."""
     with connect() as compute:
         compute.providers()  # the feeder needs this right, which a token may lack
         if first.segment:
             first = fit_to_protocol(first, compute.node_state().protocol)
+        if first.copies:
+            first = share_budget(first, SEGMENTS_DEFAULT if first.segment else runs)
         draft = compute.fit(first).draft
         quote = compute.quote(draft, colluders_per_mille)
     if quote.error:
@@ -325,26 +355,50 @@ def quote_batch(
     results = Path(ELEMENTS_FOLDER)
     with run_summary.holding_notes():
         drafts = draft_each(find_runs(sources, words, options, results)[0], words, options, results, here=False)
-        quote = fit_first_job(draft_first_job(_draft_largest(drafts), options, None), share).quote
-    count = len(drafts.runs)
+        return quote_runs(
+            draft_first_job(_draft_largest(drafts), options, None), len(drafts.runs), options, share, output
+        )
+
+
+def quote_runs(first: Draft, count: int, options: JobOptions, share: int, output: OutputOptions) -> int:
+    """Print the price and the odds of this many runs, whose largest job is `first`."""
+    fitted = fit_first_job(first, share, count)
+    run_summary.print_held_notes()
+    confirm = find_confirm_terms(fitted)
+    # The node's odds are for one unchecked job.
+    quote = msgspec.structs.replace(fitted.quote, risk=None) if confirm else fitted.quote
     are_chains = options.checkpoint_exit_code is not None
-    most_micro = options.budget or compute_batch_most_micro(count, compute_most_micro(quote), are_chains=are_chains)
+    run_most_micro = compute_most_micro(quote)
+    most_micro = options.budget or compute_batch_most_micro(
+        count, run_most_micro, are_chains=are_chains, confirm=confirm
+    )
+    if confirm:
+        who_sees = (describe_disputes(confirm.pool),) if first.private else quote.who_sees
+        quote = msgspec.structs.replace(quote, who_sees=who_sees)
     if output.json:
         totals: dict[str, object] = {"runs": count, "most_micro": most_micro}
         totals |= BatchOdds.of(quote.risk, count)._asdict()
+        if confirm:
+            totals["confirm"] = ConfirmOdds.of(confirm.pool, share, count)._asdict()
+        image = first.origin.image if first.origin else None
         chain = {}
         if are_chains:  # the length of a chain is not known, so no count of wrong runs holds
             totals |= {"wrong_runs": None, "thin_wrong_runs": None}
             chain = {"chain": ChainOdds.of(quote.risk)._asdict()}
-        render.say_json(msgspec.structs.asdict(quote) | {"batch": totals} | chain | image_as_data(drafts.image))
+        render.say_json(msgspec.structs.asdict(quote) | {"batch": totals} | chain | image_as_data(image))
         return 0
     render.say_field("batch", f"{render.plural(count, 'run')}, at most {in_credits(most_micro, rough=True)} together")
-    render.say_field("each", run_summary.price_line(quote))
+    render.say_field("copy" if confirm else "each", run_summary.price_line(quote))
     render.say_field("who sees", " ".join(sentence.removesuffix(".") + "." for sentence in quote.who_sees))
     if risk := quote.risk:
         render.say_field("odds", _describe_odds(risk, count, are_chains=are_chains) or describe_too_few(risk))
     if advice := describe_safer_vote(risk):
         render.say_field("safer", advice)
-    if are_chains:
+    if confirm:
+        render.say_field("odds", _describe_bound(confirm.pool, share, count, first))
+    elif are_chains:
         render.say_field("chain", SEGMENTS_ADD_UP)
+    if not confirm:
+        with connect() as compute:
+            print_confirm_offer(fitted.draft, quote, compute.providers().providers, share, count)
     return 0

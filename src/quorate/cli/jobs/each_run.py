@@ -52,6 +52,7 @@ from quorate.model.units import MicroCredits
 from quorate.scripts.job_files import placed
 from quorate.scripts.request import RunRequest
 from quorate.scripts.steps.job_step import is_step
+from quorate.verify.confirmation.state import BATCH_COPIES, CONFIRM
 
 
 class Finished(NamedTuple):
@@ -160,6 +161,8 @@ def draft_each(
     has_consent: bool = False,
 ) -> FileDrafts:
     """Draft the runs whose results go to `folder`. With `has_consent`, send the files that they need unasked."""
+    if options.proof == CONFIRM and options.replication is None and options.checkpoint_exit_code is None:
+        options = dataclasses.replace(options, replication=BATCH_COPIES)
     request, is_script = _build_request(runs, words, options)
     asked = request
     if is_script and has_consent and request.needed == "ask":

@@ -16,7 +16,7 @@ from typing import Any, Literal
 import msgspec
 
 from quorate.cli.jobs.named_files import list_named_files
-from quorate.cli.jobs.run_summary import FewNotes
+from quorate.cli.jobs.run_summary import CONFIRMING_READERS, FewNotes
 from quorate.cli.options.job_options import JobOptions
 from quorate.cli.options.option_checks import list_typed
 from quorate.cli.options.usage_errors import WrongUsage
@@ -39,6 +39,7 @@ from quorate.publishing.project_record import find_recorded_inputs
 from quorate.publishing.recipes import DEFAULTS, Purpose, make_recipe, name_limits
 from quorate.publishing.saved_command import SavedCommand
 from quorate.scripts.named_limits import require_amount, require_amounts, require_milliseconds
+from quorate.verify.confirmation.state import CONFIRM
 from quorate.verify.methods import OWN, choose_proof, method_named
 
 STANDARD_INPUT = Path("-")
@@ -209,7 +210,7 @@ def request_of(options: JobOptions, words: Sequence[str], purpose: Purpose = "jo
         share_private_image=options.share_private_image,
         use_entrypoint=options.use_entrypoint,
         entrypoint_files=() if options.file else _named_by_command(options, request, ["", *arguments[:1]]),
-        repeatable=options.repeatable,
+        repeatable=options.repeatable or (options.proof == CONFIRM and bool(options.container)),
         vote_on=options.vote_on,
         kept_folders=options.keep_dir,
         one_in=options.one_in,
@@ -235,7 +236,9 @@ def _describe_readers(options: JobOptions) -> str:
     is_usual = options.proof in (None, QUORUM.method) and not options.one_in and not tier.enclave
     count = options.replication or QUORUM.replicas
     providers = "the provider that runs it" if count == 1 else f"the {count} providers that run it"
-    words = tier.words.note.format(providers=providers if is_usual else "the providers that run it")
+    if not is_usual:
+        providers = CONFIRMING_READERS if options.proof == CONFIRM else "the providers that run it"
+    words = tier.words.note.format(providers=providers)
     words = words.removeprefix("only ")
     return words[0].upper() + words[1:] + (", whose operator can read them" if tier.simulated else "")
 
@@ -314,6 +317,11 @@ def _set_proof(builder: Builder, options: JobOptions, has_model: bool = False) -
             limit="1 to the number of replicas",
             fix=fix,
         )
+    if options.proof == CONFIRM:
+        builder.proof(CONFIRM, threshold=options.threshold or 0, one_in=options.one_in)
+        if options.replication is not None:
+            builder.replication(options.replication)
+        return
     only_one = (options.replication, options.proof, options.one_in, options.threshold) == (1, None, None, None)
     if only_one and (options.container or has_model):
         builder.replication(1)  # the builder decides whether a second provider can check the result

@@ -61,12 +61,14 @@ class JobFilter:
 
 
 def batch_named(job: str | None) -> Batch | None:
-    """Return the user's batch with this id, or None if the id names a job. No id names the newest job's chain."""
+    """Return the user's batch with this id, or None if the id names a job. No id names the newest job's chain,
+    or its confirmed batch: neither a segment nor a copy is a result."""
     from quorate.client.batches.records import find_batch, list_batches  # slow import
 
     if job is not None:
         return find_batch(job)
-    chains = [batch for batch in list_batches() if batch.read_order().checkpoint_exit_code]
+    orders = {batch: batch.read_order() for batch in list_batches()}
+    chains = [batch for batch, order in orders.items() if order.checkpoint_exit_code or order.confirm]
     if not chains:
         return None
     latest = max(chains, key=lambda batch: batch.read_activity().submitted_ms)
@@ -78,6 +80,8 @@ def batch_named(job: str | None) -> Batch | None:
             return latest
         if view.submitted_ms < latest.read_activity().submitted_ms:  # its first job is not submitted yet
             return latest
+        if owner := next((one for one in chains if orders[one].confirm and one.select_jobs([view.job])), None):
+            return owner
         origin = client.origin_of(view.job)
         return find_batch(origin.chain) if origin else None
 

@@ -39,10 +39,13 @@ from quorate.home.paths import has_no_user, home_path
 from quorate.model.offer import tiers_of
 from quorate.model.program import NATIVE, TIER_LIMITS
 from quorate.scripts.steps.job_step import is_step
+from quorate.verify.confirmation.state import CONFIRM
 from quorate.verify.methods import OWN
 
 Choice = tuple[Mode, JobRunner | None]
 """The mode of a command, and the runner of the product that carries it out, if there is one."""
+UNCONFIRMABLE = ("anonymous", "key", "resume", "fetch", "array")
+"""These options belong to one job, or would let one gamble of a liar spoil many results."""
 
 
 def choose_run_mode(
@@ -137,6 +140,9 @@ def forced_here(options: JobOptions) -> JobOptions:
 
 def _check(mode: Mode, typed: Mapping[str, Any], runner: JobRunner | None = None) -> Choice:
     require_honoured(mode, typed)
+    if typed.get("proof") == CONFIRM and (name := next((name for name in UNCONFIRMABLE if name in typed), "")):
+        option = spell_option(name)
+        raise ContradictoryOptions(f"{option} cannot be used with --proof confirm", field=name, fix=f"omit {option}")
     if Mode.JOB not in mode:  # drafting may still refuse the option of a job, so `draft_in_mode` prints its note
         note_ignored(mode, typed)
     return mode, runner
@@ -146,7 +152,7 @@ def _is_job_for_each(words: Sequence[str], options: JobOptions) -> bool:
     """Return whether --each makes a job of each file. Otherwise it belongs to the run of a script's project."""
     if options.container or options.wasm:
         return True
-    return bool(words) and (options.away or not is_step(words[0], words[1:]))
+    return bool(words) and (options.away or options.proof == CONFIRM or not is_step(words[0], words[1:]))
 
 
 def _find_project_mode(words: Sequence[str], options: JobOptions, results: RunResultOptions) -> Mode | None:

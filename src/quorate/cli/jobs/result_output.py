@@ -73,6 +73,14 @@ class Destination(NamedTuple):
         return save_files(files_of(parts), self.folder, record.right_to_replace, record.is_expected)
 
 
+class Confirmed(NamedTuple):
+    """How a run was confirmed, as a `line` and as `facts` for --json, and what all its copies have cost."""
+
+    line: str
+    facts: dict[str, Any]
+    paid_micro: int
+
+
 def destination(out: Path | None, *, older: bool = False) -> Destination:
     """Validate --out and return the destination that it names. Call this before anything is paid for.
 
@@ -142,11 +150,12 @@ async def write_result(
     *,
     ran: bool = False,
     live: LiveLog | None = None,
+    confirmed: Confirmed | None = None,
 ) -> int:
     """Fetch the result of a job, save its files, print its output, and return the exit code.
 
     If the program failed, its error follows its output. `ran` is true if this command ran the job. `live` may already
-    have printed a part of the output.
+    have printed a part of the output. If the job is one copy of a `confirmed` run, that is reported in its place.
     """
     found = await _fetch_result(client, view)
     if print_value := products.result_printer(found):
@@ -157,6 +166,8 @@ async def write_result(
         raise with_price(stopped(view.job), view)
     if found.earlier:
         view = replace(view, paid_micro=found.paid_micro)
+    if confirmed:
+        view = replace(view, paid_micro=confirmed.paid_micro)
     parts = found.elements()
     record = RunRecord(origin := client.origin_of(view.job), parts)
     where.review(record, parts)
@@ -191,7 +202,7 @@ async def write_result(
         write_whole(where.stdout, plaintext, secret=True)
     if output.json:
         written = None if where.stdout is None else {"out": str(where.stdout), "bytes": len(plaintext)}
-        facts |= {"files": saved_as_data(saved)} | client.sender_facts()
+        facts |= {"files": saved_as_data(saved)} | client.sender_facts() | (confirmed.facts if confirmed else {})
         render.say_json(_result_as_data(found, view, parts, written) | facts)
         return ended(error, parts, where, output)
     if where.stdout is not None:
@@ -200,13 +211,17 @@ async def write_result(
         require_no_terminal(view.output_media if plaintext else "")
         render.say_bytes(
             live.rest("stdout", plaintext) if live else plaintext,
-            before_notes=ran or bool(saved or error or found.check_line or notes),
+            before_notes=ran or bool(saved or error or found.check_line or notes or confirmed),
         )
     if where.folder is not None and not saved and error is None:
         render.note_field("note", "the program created no file for --out; > FILE saves its standard output")
     for line in notes:
         render.note_field("note", line)
-    _print_summary(found, view, saved, rest, ran=ran, has_failed=error is not None)
+    if confirmed:
+        summary = (confirmed.line, rest.describe() if rest else "", *run_summary.files_parts(saved))
+        render.note_field("result" if error else "done", "; ".join(filter(None, summary)))
+    else:
+        _print_summary(found, view, saved, rest, ran=ran, has_failed=error is not None)
     _note_call(client, view, parts)
     return ended(error, parts, where, output)
 

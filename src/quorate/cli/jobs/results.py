@@ -20,6 +20,7 @@ from quorate.client.records.draft_origin import accept_any_run
 from quorate.client.user_text.user_warnings import build_refutation_field, warn_if_refuted
 
 if TYPE_CHECKING:
+    from quorate.cli.jobs.result_output import Destination
     from quorate.client.client import Client
     from quorate.model.outcome import Receipt
     from quorate.model.responses.views import JobView
@@ -95,7 +96,7 @@ def result(
     decrypt
         An older spelling, which is not needed. With it, --out is a file for the program's standard output.
     """
-    from quorate.cli.jobs.result_output import destination, write_result
+    from quorate.cli.jobs.result_output import write_result
 
     if ticket := find_ticket(job, privacy):
         from quorate.cli.hosts import following
@@ -108,6 +109,7 @@ def result(
         return following.save_result(ticket, result_options.out, is_json=output.json)
     if (job or not (sealed or privacy)) and (batch := batch_named(job)):
         from quorate.cli.jobs import batch_commands
+        from quorate.client.batches.records import BatchKind
 
         if batch.read_order().checkpoint_exit_code:
             from quorate.cli.jobs.chain_results import show_result
@@ -115,8 +117,16 @@ def result(
             if sealed or decrypt or privacy or result_options.skip_missing:
                 message = "the result of a chain takes no other options than --out, --partial, --exit-code and --json"
                 raise errors.ContradictoryOptions(message, field="job", fix="omit that option")
-            where = destination(result_options.out)._replace(exit_code=result_options.exit_code)
-            return show_result(batch, where, output, accepts_partial=result_options.partial)
+            return show_result(
+                batch, _choose_destination(result_options), output, accepts_partial=result_options.partial
+            )
+        if batch.read_order().kind is BatchKind.JOB:
+            from quorate.cli.jobs.confirmed_job import deliver_confirmed
+
+            if sealed or decrypt or privacy or result_options.partial:
+                message = "a confirmed result takes none of --sealed, --decrypt, --privacy and --partial"
+                raise errors.ContradictoryOptions(message, field="job", fix="omit that option")
+            return deliver_confirmed(batch, _choose_destination(result_options), output)
         if sealed or decrypt or privacy or result_options != LATER_AS_USUAL:
             message = (
                 "a batch saves its results where quorate submit was told to, and takes no other option than --json"
@@ -128,9 +138,7 @@ def result(
     if sealed and (decrypt or result_options != LATER_AS_USUAL):
         message = "--sealed cannot be used with --out, --exit-code, --skip-missing or --decrypt"
         raise errors.ContradictoryOptions(message, field="sealed", fix="omit --sealed")
-    where = destination(result_options.out, older=decrypt)._replace(exit_code=result_options.exit_code)
-    if result_options.skip_missing:
-        where = where._replace(review=lambda record, parts: record.require_complete(accept_any_run))
+    where = _choose_destination(result_options, older=decrypt)
 
     async def work(client: Client) -> int:
         view = await job_named(client, job, privacy)
@@ -145,6 +153,15 @@ def result(
         return await write_result(client, view, where, output)
 
     return with_sender(job, work)
+
+
+def _choose_destination(options: LaterResultOptions, *, older: bool = False) -> Destination:
+    from quorate.cli.jobs.result_output import destination
+
+    where = destination(options.out, older=older)._replace(exit_code=options.exit_code)
+    if options.skip_missing:
+        return where._replace(review=lambda record, parts: record.require_complete(accept_any_run))
+    return where
 
 
 def _note_owning_batch(job: str) -> None:
@@ -193,7 +210,7 @@ def receipt(
     For a native job, the package list is written beside it as receipt.packages.
 
     A chain of --checkpoint-exit-code has one receipt for all its segments. For a batch, --out is a directory (default:
-    receipts), which gets one for each run.
+    receipts), which gets one for each run. With --proof confirm, that directory gets a receipt for each copy.
 
     Parameters
     ----------
@@ -215,7 +232,12 @@ def receipt(
         from quorate.cli.jobs.bundle_making import export_job
 
         return export_job(job, bundle, privacy, output)
-    if not (evm or privacy) and (batch := batch_named(job)) and batch.read_order().checkpoint_exit_code:
+    batch = None if evm or privacy else batch_named(job)
+    if batch and batch.read_order().confirm:
+        from quorate.cli.jobs.confirmed_copies import write_copy_receipts
+
+        return write_copy_receipts(batch, out, output)
+    if batch and batch.read_order().checkpoint_exit_code:
         from quorate.cli.jobs.chain_results import write_receipts
 
         return write_receipts(batch, out, output)

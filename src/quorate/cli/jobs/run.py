@@ -34,6 +34,7 @@ from quorate.cli.terminal.foreground import with_client
 from quorate.client.local.missing_file_reruns import RunAllowance
 from quorate.client.local.places import HERE, Place
 from quorate.files.file_formatting import some
+from quorate.verify.confirmation.state import CONFIRM
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
@@ -106,7 +107,7 @@ RUN_PAGE = epilogue(
 )
 SUBMIT_PAGE = epilogue(
     "quorate submit sales.py --file sales.csv\nquorate status --watch\nquorate result\n"
-    "quorate submit --each 'sets/*.csv' --hours 2 fit.py\nquorate submit --seeds 1-2000 simulate.py\n"
+    "quorate submit --each 'sets/*.csv' --hours 2 fit.py\nquorate submit --seeds 1-2000 --proof confirm simulate.py\n"
     "quorate submit --each-row samples.csv --container bwa.tar -- sh align.sh {reads} {mates}\n"
     "quorate submit --checkpoint-exit-code 85 --budget 900000000 --container gromacs.tar -- sh segment.sh",
     *REFUSALS,
@@ -151,6 +152,10 @@ def run_from(
         options = forced_here(options)
     if options.checkpoint_exit_code is not None and not (here and Mode.EACH in mode):
         return _run_chain(words, options, result_options, mode, output, place)
+    if Mode.EACH in mode and options.proof == CONFIRM:
+        from quorate.cli.jobs.chain_commands import run_batch
+
+        return run_batch(words, options, result_options, output)
     if Mode.EACH in mode:
         from quorate.cli.jobs.each_run import run_each
 
@@ -160,11 +165,17 @@ def run_from(
     where = destination(result_options.out, older=options.wasm is not None)._replace(exit_code=result_options.exit_code)
     with holding_notes():
         first = draft_in_mode(mode, options, words, output)
-        return _run_program(first, options, where, key, output, place if here else None)
+        return _run_program(first, words, options, where, key, output, place if here else None)
 
 
 def _run_program(
-    first: Draft, options: JobOptions, where: Destination, key: str, output: OutputOptions, place: Place | None
+    first: Draft,
+    words: Sequence[str],
+    options: JobOptions,
+    where: Destination,
+    key: str,
+    output: OutputOptions,
+    place: Place | None,
 ) -> int:
     """Run a single program (not a project): locally in `place` if one is given, or else as a job on the network."""
     from quorate.cli.jobs.job_draft import draft_request
@@ -179,6 +190,10 @@ def _run_program(
     def attempt(draft: Draft) -> int:
         # An idempotency key identifies one job, so with --key there is no retry with more files.
         reviewed = where if key else where._replace(review=partial(_review, draft, options, where))
+        if draft.copies:
+            from quorate.cli.jobs.confirmed_job import run_confirmed
+
+            return run_confirmed(draft, words, options, reviewed, output, allowance)
         ready = pack_for_this_machine(draft) if live else draft
         if place and live and not is_for_node(ready):
             return run_without_node(draft, ready, reviewed, output, live, place)
@@ -207,7 +222,7 @@ def _run_chain(
     from quorate.client.run_loop import run_until_complete
 
     if Mode.EACH in mode:
-        return chain_commands.run_chains(words, options, results, output)
+        return chain_commands.run_batch(words, options, results, output)
     where = destination(results.out, older=options.wasm is not None)._replace(exit_code=results.exit_code)
     allowance = RunAllowance(options.budget, options.file, options.dir)
 
@@ -303,7 +318,12 @@ def submit(
             with explaining_saved_state(words):
                 draft = draft_in_mode(mode, options, words, output)
             return ChainCommand(draft, words, options, batch_options.force, output).submit()
-        return submit_draft(draft_in_mode(mode, options, words, output), options, key, output)
+        draft = draft_in_mode(mode, options, words, output)
+        if draft.copies:
+            from quorate.cli.jobs.confirmed_job import start_confirmed
+
+            return start_confirmed(draft, words, options, output).report(output)
+        return submit_draft(draft, options, key, output)
 
 
 def submit_draft(draft: Draft, options: JobOptions, key: str, output: OutputOptions) -> int:
@@ -372,6 +392,14 @@ def quote(
         from quorate.client.chains.rules import start_chain
 
         draft = start_chain(draft, options.checkpoint_exit_code)
+    if draft.copies:
+        from quorate.cli.jobs.batch_submission import quote_runs
+
+        if details:
+            raise errors.ContradictoryOptions(
+                "--details cannot be used with --proof confirm", field="details", fix="use --json"
+            )
+        return quote_runs(draft, 1, options, share, output)
     return with_chosen_sender(
         lambda client: print_quote_of(client, draft, share, details, output), draft, options, output, None
     )

@@ -29,7 +29,14 @@ from quorate.model.buying import Way
 from quorate.model.demands import ProofMethod
 from quorate.model.job import PARTS
 from quorate.privacy.tiers import tier_called
-from quorate.verify.methods import DEFAULT_FOR_ONE, DEFAULT_FOR_SEVERAL, DEFAULT_IF_RESULTS_DIFFER, METHODS
+from quorate.verify.confirmation.state import CONFIRM
+from quorate.verify.methods import (
+    DEFAULT_FOR_ONE,
+    DEFAULT_FOR_SEVERAL,
+    DEFAULT_IF_RESULTS_DIFFER,
+    METHODS,
+    method_named,
+)
 
 WHAT = Group("Program, inputs and outputs", sort_key=1)
 CHECKED = Group("Privacy and proof", sort_key=2)
@@ -44,6 +51,8 @@ OLDER = Group("Older spellings", sort_key=7)
 
 PROOF_HELP = (
     f"How the result is checked: {', '.join((f'{name} ({method.summary})' for name, method in METHODS.items()))}. "
+    f"With {CONFIRM}, operators run each job in turn, and each is drawn only after the one before has delivered; if "
+    "they differ, a majority of all operators runs that job and reads its input. "
     f"Without this option, your own node runs the job if it can. Otherwise the default is {DEFAULT_FOR_SEVERAL}, "
     f"{DEFAULT_FOR_ONE} with --replication 1, or {DEFAULT_IF_RESULTS_DIFFER} for a model."
 )
@@ -125,7 +134,11 @@ FOR_REPLICATION = replace(FOR_CHECKS, modes=PROVIDERS | Mode.AWAY, only={Mode.SH
 FOR_THRESHOLD = replace(FOR_REPLICATION, only={Mode.SHARES: lambda count: count == 2})
 FOR_PROOF = replace(
     FOR_CHECKS,
-    only={Mode.SHARES: lambda name: name == DEFAULT_FOR_SEVERAL, Mode.EACH: lambda name: not METHODS[name].is_proved},
+    only={
+        Mode.SHARES: lambda name: name == DEFAULT_FOR_SEVERAL,
+        Mode.EACH: lambda name: not method_named(name).is_proved,
+        Mode.CONTRACT | Mode.MODEL | SPLITS: lambda name: name != CONFIRM,
+    },
 )
 FOR_PROVING = Scope(Mode.CONTRACT | ANY_COMMAND, deferred=Mode.JOB | Mode.EACH | SPLITS)
 FOR_PRIVACY = Scope(PROVIDERS | SHARES, only={Mode.EACH | Mode.MODEL: _is_ordinary_tier})
@@ -294,8 +307,11 @@ class JobOptions(TableOptions):
     """Use only providers whose processors are from one vendor, for a native script whose last digits depend on the
     processor."""
     replication: Annotated[int | None, Parameter(group=CHECKED), FOR_REPLICATION] = None
-    """How many providers run the job (default: 4, of which 3 must agree; 3 of 3 if only three fit)."""
-    proof: Annotated[ProofMethod | None, Parameter(group=CHECKED, help=PROOF_HELP), FOR_PROOF] = None
+    """How many providers run the job (default: 4, of which 3 must agree; 3 of 3 if only three fit). With --proof
+    confirm: the copies of each run (default: 2 in a batch, and 3 for a chain or a single job)."""
+    proof: Annotated[Literal[ProofMethod, "confirm"] | None, Parameter(group=CHECKED, help=PROOF_HELP), FOR_PROOF] = (
+        None
+    )
     threshold: Annotated[int | None, Parameter(group=CHECKED), FOR_THRESHOLD] = None
     """With --proof quorum: how many of the providers must agree (default: the network's fraction, usually 7 in 10,
     rounded up)."""

@@ -17,6 +17,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from typing import IO
 
+from quorate.client.batches.copy_store import CopyStore
 from quorate.client.batches.login_sessions import move_out_of_login
 from quorate.client.batches.records import ENVIRONMENT_FILE, UNDER_WAY, Batch, BatchProgress, BatchRun, StoredError
 from quorate.client.blocking import connect
@@ -136,6 +137,8 @@ def record_last_jobs(batch: Batch) -> None:
 
     Their runs keep their keys, so that the next `submit` fetches the results for free.
     """
+    with contextlib.suppress(WorldError, UserError):
+        settle_copies(batch, cancels=False)
     runs: dict[str, list[BatchRun]] = defaultdict(list)
     for run in batch.list_unsettled_runs():
         runs[run.key].append(run)
@@ -174,11 +177,38 @@ def cancel_batch(batch: Batch) -> BatchProgress:
         if batch.read_activity().state != "ended":
             try:
                 cancel_jobs(batch, batch.list_runs(("waiting", "running")))
+                settle_copies(batch, cancels=True)
             except WorldError as error:
                 error.extend_fix("the batch starts no more jobs, but cancel it again to stop those under way")
                 raise
             batch.update_activity(state="cancelled", waits_for="", error=None)
     return batch.read_progress()
+
+
+def settle_copies(batch: Batch, *, cancels: bool) -> None:
+    """Record the prices of a confirmed batch's open jobs that have ended. The caller holds the batch's lock.
+
+    A job with a result stays open, so that a later feeder collects its claim. Each draw stays as it is.
+    """
+    store = CopyStore(batch)
+    if not (copies := store.list_open_copies()):
+        return
+    keyring = keyring_of(batch.home)
+    with connect(batch.home) as compute:
+        views = {}
+        for copy in copies:
+            if job := copy.job or (keyring.job_under(copy.key) or b"").hex():
+                with contextlib.suppress(UnknownJob):  # the feeder ended before the node had the job
+                    views[copy.key] = compute.cancel(job) if cancels else compute.status(job)
+            if copy.key not in views:
+                store.forget_copy(copy.key)
+        if cancels:
+            views = dict(zip(views, compute.wait_all([view.job for view in views.values()]), strict=True))
+    for key, view in views.items():
+        if view.settled:
+            batch.record_payment(view.job, view.paid_micro)
+            if view.state == "cancelled":
+                store.forget_copy(key)
 
 
 def cancel_jobs(batch: Batch, runs: Sequence[BatchRun]) -> None:

@@ -19,6 +19,8 @@ import msgspec
 
 from quorate import errors
 from quorate.api.error_codes import error_named, problem_of
+from quorate.client.batches.confirm_progress import ConfirmProgress
+from quorate.client.batches.confirm_terms import ConfirmTerms
 from quorate.client.batches.sweeps import Sweep
 from quorate.client.formatting.units import age, plural
 from quorate.client.keys.keyring import keyring_of
@@ -73,11 +75,13 @@ class BatchKind(Enum):
     """The calls of a function in a detached map. The batch's own directory has their results."""
     CHAIN = auto()
     """A single run that is a chain. The batch's database has its result."""
+    JOB = auto()
+    """A single run with the proof `confirm`. The node has its result."""
 
     @property
     def saves_elements(self) -> bool:
         """Whether each run's files are saved in a directory of their own below `elements/`."""
-        return self not in (BatchKind.CALLS, BatchKind.CHAIN)
+        return self not in (BatchKind.CALLS, BatchKind.CHAIN, BatchKind.JOB)
 
 
 class BatchOrder(msgspec.Struct, frozen=True, kw_only=True):
@@ -113,6 +117,8 @@ class BatchOrder(msgspec.Struct, frozen=True, kw_only=True):
     seeds: str = ""
     table: str = ""
     """The values of --seeds and --each-row. The runs that they gave are stored as a `Sweep`."""
+    confirm: ConfirmTerms | None = None
+    """Set if the runs have copies in place of a vote (`client/batches/confirmer.py`)."""
 
     @property
     def kind(self) -> BatchKind:
@@ -123,7 +129,8 @@ class BatchOrder(msgspec.Struct, frozen=True, kw_only=True):
             BatchKind.ROWS: self.table,
             BatchKind.CALLS: self.function,
         }
-        return next((kind for kind, source in sources.items() if source), BatchKind.CHAIN)
+        single = BatchKind.JOB if self.confirm and not self.checkpoint_exit_code else BatchKind.CHAIN
+        return next((kind for kind, source in sources.items() if source), single)
 
 
 class StoredError(msgspec.Struct, frozen=True):
@@ -197,10 +204,14 @@ class ChainProgress(msgspec.Struct, frozen=True):
     done: int
     agreed: int
     elapsed_ms: int
+    confirmed: int = 0
+    """With the proof `confirm`, this equals `done`."""
 
     def describe(self) -> str:
         """Return a line such as `segment 14; 13 agreed; 31 h`. One segment without a vote makes all unchecked."""
         verdict = "agreed" if self.agreed == self.done else "done, unchecked"
+        if self.confirmed:
+            verdict = "confirmed"
         if not self.segment:
             return f"{plural(self.done, 'segment')} {verdict}" if self.done else "no segment done"
         done = f"{self.done:,} {verdict}; " if self.done else ""
@@ -233,10 +244,22 @@ class BatchProgress(msgspec.Struct, frozen=True, kw_only=True):
     function: str = ""
     chain: ChainProgress | None = None
     unsettled_jobs: int = 0
+    confirmation: ConfirmProgress | None = None
 
     @property
     def is_over(self) -> bool:
         return self.state not in UNDER_WAY
+
+    @property
+    def is_provisional(self) -> bool:
+        return self.confirmation is not None and self.confirmation.provisional
+
+    def name_state(self, run: BatchRun) -> str:
+        """Return the word for the state of one of the runs."""
+        if run.state != "done" or self.confirmation is None:
+            return run.state
+        state = "provisional" if self.is_provisional else "confirmed"
+        return f"{state}, corrected" if run.file in self.confirmation.corrected else state
 
 
 class Batch:
@@ -273,7 +296,7 @@ class Batch:
         if not (self.folder / DATABASE).exists():
             return False
         with self.transaction() as database:
-            return _has_table(database, "facts") and bool(database.execute("SELECT 1 FROM facts").fetchone())
+            return has_table(database, "facts") and bool(database.execute("SELECT 1 FROM facts").fetchone())
 
     def begin(self, order: BatchOrder, runs: Sequence[BatchRun], sweep: Sweep | None = None) -> None:
         """Store the order and its runs in place of any earlier ones. Earlier payments still count."""
@@ -352,7 +375,7 @@ class Batch:
     def record_remarks(self, place: int, remarks: Sequence[Remark]) -> None:
         """Record the remarks on the run with this index, in place of those on its earlier result."""
         with self.transaction() as database:
-            if not (remarks or _has_table(database, "remarks")):
+            if not (remarks or has_table(database, "remarks")):
                 return
             database.execute(REMARKS_SCHEMA)
             (run,) = database.execute("SELECT digest FROM runs WHERE place = ?", (place,)).fetchone()
@@ -373,7 +396,7 @@ class Batch:
 
     def _select_remarks(self, query: str) -> list[Any]:
         with self.transaction() as database:
-            return database.execute(query).fetchall() if _has_table(database, "remarks") else []
+            return database.execute(query).fetchall() if has_table(database, "remarks") else []
 
     def forget_payments(self) -> None:
         with self.transaction() as database:
@@ -391,6 +414,9 @@ class Batch:
             found = {job for (job,) in database.execute(f"SELECT job FROM payments WHERE job IN ({marks})", jobs)}
             if len(found) < len(jobs):
                 found.update(job for (job,) in database.execute(f"SELECT job FROM runs WHERE job IN ({marks})", jobs))
+            if len(found) < len(jobs) and has_table(database, "open_copies"):
+                query = f"SELECT job FROM open_copies WHERE job IN ({marks})"
+                found.update(job for (job,) in database.execute(query, jobs))
         return found
 
     def read_progress(self) -> BatchProgress:
@@ -428,8 +454,32 @@ class Batch:
             notes=tuple(dict.fromkeys((*notes, *activity.list_notes()))),
             function=order.function,
             chain=self._read_chain_progress(order, activity, is_done=bool(done)),
-            unsettled_jobs=len({run.key for run in unsettled}),
+            unsettled_jobs=len({run.key for run in unsettled}) + self._count_open_copies(activity),
+            confirmation=self.read_confirmation(order, activity),
         )
+
+    def _count_open_copies(self, activity: Activity) -> int:
+        with self.transaction() as database:
+            if activity.state != "stopped" or not has_table(database, "open_copies"):
+                return 0
+            query = "SELECT COUNT(*) FROM open_copies WHERE job NOT IN (SELECT job FROM payments)"
+            return int(database.execute(query).fetchone()[0])
+
+    def read_confirmation(self, order: BatchOrder, activity: Activity) -> ConfirmProgress | None:
+        if order.confirm is None:
+            return None
+        with self.transaction() as database:
+            row = database.execute("SELECT json FROM facts WHERE name = 'confirmation'").fetchone()
+        found = ConfirmProgress(order.confirm.pool.copies, len(order.confirm.pool.operators))
+        if row:
+            found = msgspec.json.decode(row[0], type=ConfirmProgress)
+        # A chain goes on only from final results.
+        is_final = activity.state == "ended" or bool(order.checkpoint_exit_code)
+        return msgspec.structs.replace(found, provisional=not is_final)
+
+    def record_confirmation(self, progress: ConfirmProgress) -> None:
+        with self.transaction() as database:
+            database.execute("REPLACE INTO facts VALUES ('confirmation', ?)", (msgspec.json.encode(progress),))
 
     def read_segment_jobs(self) -> dict[str, list[str]]:
         """Return the jobs of the segments that count, by the digest of their run."""
@@ -453,7 +503,7 @@ class Batch:
         query = "SELECT MIN(rowid), run, cause, note FROM notes GROUP BY cause ORDER BY 1"
         notes = {}
         with self.transaction() as database:
-            has_many = _has_table(database, "runs") and database.execute("SELECT 1 FROM runs WHERE place").fetchone()
+            has_many = has_table(database, "runs") and database.execute("SELECT 1 FROM runs WHERE place").fetchone()
             for _, run, cause, note in database.execute(query).fetchall():
                 notes[cause] = note
                 if has_many and (row := database.execute("SELECT file FROM runs WHERE digest = ?", (run,)).fetchone()):
@@ -466,14 +516,15 @@ class Batch:
         query = "SELECT COUNT(*), SUM(agreed > 1), SUM(elapsed_ms), MAX(ended_ms) FROM segments"
         with self.transaction() as database:
             done, agreed, elapsed_ms, ended_ms = (value or 0 for value in database.execute(query).fetchone())
+        confirmed = done if order.confirm else 0
         if order.kind is not BatchKind.CHAIN:
-            return ChainProgress(0, done, agreed, elapsed_ms)
+            return ChainProgress(0, done, agreed, elapsed_ms, confirmed)
         if activity.state in UNDER_WAY:
             elapsed_ms += max(0, now_ms() - max(ended_ms, activity.submitted_ms))
-        return ChainProgress(done if is_done else done + 1, done, agreed, elapsed_ms)
+        return ChainProgress(done if is_done else done + 1, done, agreed, elapsed_ms, confirmed)
 
 
-def _has_table(database: sqlite3.Connection, name: str) -> bool:
+def has_table(database: sqlite3.Connection, name: str) -> bool:
     return bool(database.execute("SELECT 1 FROM sqlite_master WHERE name = ?", (name,)).fetchone())
 
 

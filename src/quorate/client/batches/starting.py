@@ -12,10 +12,14 @@ from typing import IO, Literal, NamedTuple
 import msgspec
 
 from quorate.client.batches import batch_process
+from quorate.client.batches.confirm_terms import ConfirmTerms, build_pool
+from quorate.client.batches.copy_store import CopyStore
 from quorate.client.batches.login_sessions import describe_logout
 from quorate.client.batches.records import ID_CHARACTERS, UNFINISHED, Batch, BatchOrder, BatchRun, open_batch
 from quorate.client.batches.sweeps import Sweep
 from quorate.client.batches.terms import compute_batch_most_micro
+from quorate.client.blocking import Quorate
+from quorate.client.drafting.defaults import Fitted
 from quorate.errors import WorldError
 from quorate.home import processes
 
@@ -28,6 +32,8 @@ class BatchRequest(ABC):
     variables: Sequence[str] = ()
     """The names of the environment variables whose values the user has passed to the program."""
     sweep: Sweep | None = None
+    is_forced = False
+    """Whether the earlier results are discarded."""
 
     @abstractmethod
     def require_same(self, batch: Batch) -> None:
@@ -67,6 +73,7 @@ def launch_batch(request: BatchRequest) -> Launch:
         runs = request.plan(batch)
         if runs is None:
             return Launch(batch, "ended")
+        _renew_pool(batch, is_forced=request.is_forced)
         feeder = start_batch(batch, lock, request.store(batch, runs), runs, request.variables, request.sweep)
         request.report_start(batch, runs)
     batch_process.await_start(batch, feeder)
@@ -74,6 +81,22 @@ def launch_batch(request: BatchRequest) -> Launch:
         return Launch(batch, "started")
     nodes = [process.pid for process in processes.recorded(batch.home) if processes.is_alive(process)]
     return Launch(batch, "started", describe_logout(feeder.pid, nodes, batch.id))
+
+
+def _renew_pool(batch: Batch, *, is_forced: bool) -> None:
+    """Let a confirmed batch take today's operators if nothing depends on its draws any more. Otherwise it keeps its
+    pool, its draws and its verdicts, so that a liar gains nothing by making it stop."""
+    if batch.exists() and batch.read_order().confirm and (is_forced or batch.read_activity().state == "ended"):
+        batch_process.settle_copies(batch, cancels=True)
+        CopyStore(batch).restart(keeps_runs=not is_forced)
+
+
+def choose_confirm_terms(compute: Quorate, fitted: Fitted, batch: Batch | None) -> ConfirmTerms:
+    """Return the terms for runs like this one, with the pool of the batch if that goes on. Raises CohortTooLarge."""
+    draft = fitted.draft
+    standing = CopyStore(batch).read_standing() if batch and batch.exists() else None
+    pool = standing.pool if standing else build_pool(fitted.quote.offers, compute.providers().providers, draft.copies)
+    return ConfirmTerms(pool, draft.program, draft.limits, draft.scratch_bytes)
 
 
 @contextlib.contextmanager
@@ -113,7 +136,9 @@ def start_batch(
         paid_micro = sum(batch.read_payments().values())
     if not order.has_budget:
         are_chains = bool(order.checkpoint_exit_code)
-        more_micro = compute_batch_most_micro(len(unfinished), order.run_most_micro, are_chains=are_chains)
+        # Until a confirmed batch has ended, any of its runs may need more copies.
+        count = len(runs if order.confirm and not are_chains and CopyStore(batch).read_standing() else unfinished)
+        more_micro = compute_batch_most_micro(count, order.run_most_micro, are_chains=are_chains, confirm=order.confirm)
         order = msgspec.structs.replace(order, most_micro=paid_micro + more_micro)
     batch_process.store_environment(batch, variables)
     batch.begin(order, runs, sweep)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TypedDict
 
+from quorate.client.batches.confirm_terms import ConfirmTerms, count_jobs_max
 from quorate.client.drafting.defaults import Fitted
 from quorate.model.demands import Proof
 from quorate.model.responses.views import Quote
@@ -26,9 +27,13 @@ def compute_most_micro(quote: Quote) -> int:
     return quote.most_micro + quote.attempts_micro + quote.bond_fees_micro
 
 
-def compute_batch_most_micro(runs: int, run_most_micro: int, *, are_chains: bool = False) -> int:
+def compute_batch_most_micro(
+    runs: int, run_most_micro: int, *, are_chains: bool = False, confirm: ConfirmTerms | None = None
+) -> int:
     """Return the default limit for the price of these runs. It has room for lost jobs, whose fees may be charged."""
     jobs = runs * SEGMENTS_DEFAULT if are_chains else runs
+    if confirm:
+        jobs = count_jobs_max(confirm.pool, jobs)
     return (jobs + REDRAWS_MAX) * run_most_micro if runs else 0
 
 

@@ -142,13 +142,17 @@ def _verify_large_files(element: Element) -> None:
                 content.write_into(nowhere)
 
 
-def _hold_state(compute: Quorate, view: JobView, name: str, element: Element) -> DataSet:
+def _hold_state(compute: Quorate, view: JobView, name: str, element: Element, *, is_copy: bool) -> DataSet:
     """Return the large files of a segment's result as the data set `name`. Raises UndeliveredResultError."""
     try:
         data = compute.add_result_data(view.job, name)
-        if element.ok:  # no `next` tag covers the chunks of the last segment, so a minority could have spoiled them
+        # No `next` tag covers the chunks of the last segment, so a minority could have spoiled them. The tag of a copy
+        # is one provider's word.
+        if element.ok or is_copy:
             _verify_large_files(element)
     except (errors.NotFinished, errors.BadCommitment, errors.ResultGone) as error:
+        if is_copy:
+            raise UndeliveredResultError(error.message) from None
         # An absent member may return with the files, or with the true list of chunks. The feeder waits out this error.
         began_s = _note_first_failure_s(view.job)
         if not isinstance(error, errors.ResultGone) and 1000 * (time.monotonic() - began_s) < STATE_WAIT_MS:
@@ -188,11 +192,16 @@ class ChainWork(RunWork):
     """The chains of a batch. A run needs one job after the other, until its program succeeds or fails."""
 
     drafts: ChainDrafts
+    builds_on_results = True
 
     def __init__(self, drafts: ChainDrafts, results: RunResults, batch: Batch) -> None:
         super().__init__(drafts, results)
         self._batch = batch
         self._order = batch.read_order()
+
+    def name_job(self, place: int) -> str:
+        chain = self.drafts.chains[place]
+        return f"{chain.run} {chain.count_segments() + (not chain.is_finished())}"
 
     def select_waiting(self, parts: list[Part]) -> list[Part]:
         """Put the chains that have begun first, so that none waits behind a run whose file the user has changed."""
@@ -247,10 +256,13 @@ class ChainWork(RunWork):
         try:
             counts = (latest and latest.job == started.job) or self._add_segment(compute, chain, runs)
         except UndeliveredResultError:
-            with contextlib.suppress(errors.UnknownJob, errors.ResultGone):
-                compute.remove_large_files(started.job)
+            if not self._order.confirm:  # a copy is tried again, in case its provider was only away
+                with contextlib.suppress(errors.UnknownJob, errors.ResultGone):
+                    compute.remove_large_files(started.job)
             raise
         except SEGMENT_ERRORS as error:
+            if self._order.confirm and isinstance(error, errors.PeerError | errors.ResultGone):
+                raise  # only this copy is at fault, so another one is tried
             self.results.endings[place] = Ending(None, error, started.job)
             return self._stop_chain(compute, chain, self.results.endings[place])
         outputs = []
@@ -296,7 +308,8 @@ class ChainWork(RunWork):
         view = compute.status(result.job)
         has_large = bool(result.large_files())
         # The last segment too counts only once the node has its files, because the state before it is then removed.
-        data = _hold_state(compute, view, f"{chain.data_prefix}{number}", element) if has_large else None
+        name = f"{chain.data_prefix}{number}"
+        data = _hold_state(compute, view, name, element, is_copy=bool(self._order.confirm)) if has_large else None
         if element.ok:
             draft = dataclasses.replace(draft, input=b"", module=b"")
         else:

@@ -9,7 +9,7 @@ from quorate.client.chains.store import Chain
 
 
 class SegmentView(msgspec.Struct, frozen=True):
-    """A segment that counts is `agreed`, or `unchecked` without a vote. The one after those has the state of the run.
+    """A segment that counts is `agreed`, `confirmed`, or `unchecked`. The one after those has the state of the run.
     `elapsed_ms` and `paid_micro` are None until they are known."""
 
     number: int
@@ -24,11 +24,10 @@ def list_segments(batch: Batch, limit: int) -> list[SegmentView]:
     """Return the latest `limit` segments of the batch's only chain, oldest first."""
     (run,) = batch.list_runs()
     payments = batch.read_payments()
+    alone = "confirmed" if batch.read_order().confirm else "unchecked"
     rows = Chain(batch, run.digest).list_latest(limit)
     views = [
-        SegmentView(
-            row.number, "agreed" if row.agreed > 1 else "unchecked", row.job, row.elapsed_ms, payments.get(row.job)
-        )
+        SegmentView(row.number, "agreed" if row.agreed > 1 else alone, row.job, row.elapsed_ms, payments.get(row.job))
         for row in rows
     ]
     if not (rows and rows[-1].is_last):

@@ -9,11 +9,12 @@ import msgspec
 
 from quorate.client.drafting.buy_terms import is_of_one
 from quorate.client.drafting.defaults import QUORUM, TRUST
-from quorate.errors import ContradictoryOptions, NotProvable
+from quorate.errors import ContradictoryOptions, Fix, InvalidField, NotProvable, Options
 from quorate.execute.kinds import kind_of
 from quorate.model.buying import Buy
 from quorate.model.demands import Proof, ProofMethod
 from quorate.model.program import Program
+from quorate.verify.confirmation.state import BATCH_COPIES, CONFIRM, COPIES_MAX, SEQUENCE_COPIES
 from quorate.verify.methods import (
     DEFAULT_FOR_ONE,
     DEFAULT_IF_RESULTS_DIFFER,
@@ -33,6 +34,11 @@ def unprovable(what: str, fix: str = "choose --proof quorum") -> NotProvable:
     return NotProvable(f"{what} cannot be run with proof stark", field="program", limit=limit, fix=fix)
 
 
+def refuse_confirmation(what: str) -> ContradictoryOptions:
+    fix = Fix("omit ", Options("proof"), ", or choose ", Options(proof=QUORUM.method))
+    return ContradictoryOptions(f"proof {CONFIRM} cannot be used with {what}", field="proof", fix=fix)
+
+
 class RequestedProof(NamedTuple):
     """The user's proof options. A spot check reruns one job in `one_in`. `rest` holds the draft's other fields."""
 
@@ -41,10 +47,34 @@ class RequestedProof(NamedTuple):
     threshold: int = 0
     one_in: int | None = None
     place: Literal["", "here", "away"] = ""  # on the user's own node, or at providers
+    is_confirmed: bool = False  # `replicas` then counts the copies, each of which is a job with the method `trust`
 
     @property
     def is_proved(self) -> bool:
         return self.method is not None and METHODS[self.method].is_proved
+
+    def count_copies(self, program: Program, rest: Mapping[str, Any]) -> int:
+        """Return the number of copies with the proof `confirm`, or else 0. Raises a UserError if there can be none."""
+        if not self.is_confirmed:
+            return 0
+        kind = kind_of(program)
+        for is_given, what in (
+            (not kind.allows_segments, "a program that is no script, WebAssembly module or container"),
+            (rest.get("model"), "a model"),
+            (rest.get("privacy"), f"privacy {','.join(rest.get('privacy', ()))}"),
+            (rest.get("buy"), "another way to buy than at the listed prices"),
+        ):
+            if is_given:
+                raise refuse_confirmation(what)
+        if not kind.is_repeatable(program):
+            message = "only a repeatable program can be confirmed"
+            raise ContradictoryOptions(message, field="proof", fix=Fix("add ", Options(repeatable=True)))
+        copies = SEQUENCE_COPIES if self.replicas is None else self.replicas
+        if not BATCH_COPIES <= copies <= COPIES_MAX:
+            message = f"proof {CONFIRM} cannot work with {copies} as the number of copies"
+            limit = f"{BATCH_COPIES} to {COPIES_MAX}"
+            raise InvalidField(message, field="replication", limit=limit, fix="choose a number within that range")
+        return copies
 
     def for_way(self, buy: Buy | None) -> RequestedProof:
         """Default to a single provider if the way of buying calls for that and the user chose no proof or replicas."""
@@ -68,6 +98,8 @@ class RequestedProof(NamedTuple):
         is_usual = name in (None, QUORUM.method) and self.replicas is None and not self.threshold
         if self.place == "here":
             return OWN, ()
+        if self.is_confirmed:
+            return TRUST, ()
         if is_everyday and is_usual:
             return QUORUM, ("proof", "profile") if is_unsure and self.method is None else ("proof",)
         return self._proof(name, program, rest), ()

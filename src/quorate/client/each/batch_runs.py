@@ -28,13 +28,17 @@ NOTES_MAX = 20
 FEW_CREDITS = "credits: your balance covers only one job at a time"
 
 
+def restore_notes(batch: Batch, work: RunWork) -> None:
+    if batch.read_order().kind not in (BatchKind.CHAIN, BatchKind.JOB):  # for a single run, `result` prints the notes
+        work.noted.update(batch.read_activity().notes)
+        if work.drafts.template.votes_on_files:
+            work.noted.add(f"the logs, the printed output and other files are unchecked, in {UNCHECKED_FOLDER}/")
+
+
 def feed_batch(compute: Quorate, batch: Batch, work: RunWork, is_wanted: Callable[[], bool]) -> None:
     """Submit and collect jobs until all runs have ended, the batch has to stop, or `is_wanted` returns False."""
     template = work.drafts.template
-    if batch.read_order().kind is not BatchKind.CHAIN:  # for a single chain, `result` prints the notes
-        work.noted.update(batch.read_activity().notes)
-        if template.votes_on_files:
-            work.noted.add(f"the logs, the printed output and other files are unchecked, in {UNCHECKED_FOLDER}/")
+    restore_notes(batch, work)
     pacing = BatchPacing(batch, template.limits.run_ms, is_wanted)
     done = batch.read_progress().done
     window = RunWindow(compute, work, BatchStore(batch, work), pacing, MapProgress(template.name, 0, has_parts=True))

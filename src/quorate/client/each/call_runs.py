@@ -70,6 +70,9 @@ class CallWork(RunWork):
         self._facts = self._store.read_facts()
         super().__init__(StoredDrafts(self._store), RunEndings())
 
+    def name_job(self, place: int) -> str:
+        return f"call{place}"
+
     def explain_refusal(self, error: errors.UnaffordableJob) -> errors.UnaffordableJob:
         error.fix = RAISE_BUDGET
         return error

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple, Protocol
@@ -37,7 +37,7 @@ class SavedRun(msgspec.Struct, frozen=True):
 
     `name` is the run's digest, or empty if the run has to be repeated. `settings` is the digest of its time zone and
     environment, which releases before 0.7.0 did not record. Only a chain has a digest of its `packages`, and records
-    whether it `skips_missing` files.
+    whether it `skips_missing` files. Until a confirmed batch has ended, `provisional_job` names the result's job.
     """
 
     part: str
@@ -47,6 +47,7 @@ class SavedRun(msgspec.Struct, frozen=True):
     settings: str = ""
     packages: str = ""
     skips_missing: bool = False
+    provisional_job: str = ""
 
 
 class Ending(NamedTuple):
@@ -83,12 +84,16 @@ class FileResults:
         """Each run's share of the price of the job that has given its result."""
         self.removed_count = 0
         """The number of earlier result files that were deleted for runs that have now failed."""
+        self.are_provisional = False
         self._drafts = drafts
         self._out = out
         self._journal = journal
 
-    def list_missing(self, *, is_forced: bool) -> list[int]:
-        """Return the places of the runs that have no saved result, those with the largest files first."""
+    def list_missing(self, *, is_forced: bool, own_jobs: Container[str] = ()) -> list[int]:
+        """Return the places of the runs that have no saved result, those with the largest files first.
+
+        A provisional result counts only for the batch that can still correct it, which has used the `own_jobs`.
+        """
         missing = []
         for place, wanted in enumerate(self._drafts.runs):
             run = self._journal.earlier.get(wanted.folder, SavedRun(wanted.folder))
@@ -97,6 +102,7 @@ class FileResults:
             is_same = run.name == self._drafts.names[place] and run.settings in ("", self._drafts.settings)
             is_same &= run.packages == self._drafts.packages.get(place, "")
             is_same &= self._drafts.skips_missing or not run.skips_missing
+            is_same &= not run.provisional_job or run.provisional_job in own_jobs
             if is_forced or not is_same or len(self._list_intact(run)) < len(run.files):
                 missing.append(place)
             else:
@@ -135,12 +141,20 @@ class FileResults:
         is_done = error is None and not any(file.how in ("withheld", "beside") and not file.is_folded for file in saved)
         name = self._drafts.names[place] if is_done else ""
         terms = (self._drafts.settings, self._drafts.packages.get(place, ""), self._drafts.skips_missing)
-        self._journal.add(SavedRun(folder, name, stamps, paid_micro, *terms))
+        run = SavedRun(folder, name, stamps, paid_micro, *terms, provisional_job=job if self.are_provisional else "")
+        self._journal.add(run)
+        if self.are_provisional:  # this process may have to replace these files too
+            self._journal.earlier[folder] = run
         self.prices_micro[place] = paid_micro
         self.saved += saved
         if element.unchecked:
             self._keep_unchecked(place, element.unchecked, job)
         self.endings[place] = Ending(replace(element, written=b"", files={}, record=b"", unchecked=None), error, job)
+
+    def make_final(self, jobs: Container[str]) -> None:
+        """Record that the results of these jobs are no longer provisional."""
+        runs = [run for run in self._journal.earlier.values() if run.provisional_job in jobs]
+        self._journal.add(*(msgspec.structs.replace(run, provisional_job="") for run in runs))
 
     def add_note(self, place: int, line: str) -> None:
         self.notes.append(printable(f"for {self._drafts.runs[place].name}: {line}"))

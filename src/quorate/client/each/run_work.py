@@ -113,6 +113,9 @@ class RunWork:
     `show` gets what the programs have logged, and notes about them. It is None if nobody watches.
     """
 
+    builds_on_results = False
+    """Whether later jobs depend on a result, so that it cannot be corrected."""
+
     def __init__(self, drafts: RunDrafts, results: RunResults, show: Callable[[str], None] | None = None) -> None:
         self.drafts = drafts
         self.results = results
@@ -139,6 +142,10 @@ class RunWork:
 
     def observe_providers(self, ready: Sequence[ProviderView]) -> None:
         self._allows_arrays &= min((one.protocol for one in ready), default=0) >= OWN_FILES_PROTOCOL
+
+    def name_job(self, place: int) -> str:
+        """Return a name for what the run's next job computes, which no other job of the batch shares."""
+        return self.drafts.names[place]
 
     def select_waiting(self, parts: list[Part]) -> list[Part]:
         """Return those of a batch's unsent runs that need a job, in the order in which they should get one."""

@@ -22,6 +22,7 @@ from quorate.errors import InvalidField, JobError, QuorateError, UnsupportedMach
 from quorate.home.config import home_folder
 from quorate.model.outcome import Receipt
 from quorate.model.responses.views import JobView
+from quorate.verify.confirmation.state import CONFIRM
 
 if TYPE_CHECKING:
     from quorate.client.batches.records import Batch
@@ -244,8 +245,8 @@ class FunctionCalls(Generic[R]):
     def _begin(self, calls: PackedCalls, places: Sequence[int]) -> None:
         if not places:
             return
-        if calls.is_detached:
-            _require_posix("spawn_map")
+        if calls.is_detached or self._options.proof == CONFIRM:  # only a batch keeps the state of a confirmation
+            _require_posix("spawn_map" if calls.is_detached else "proof confirm")
             from quorate.client.functions.detached_maps import Retry, start_map
 
             retry = Retry(self._batch, self._first_options, places) if self._batch else None

@@ -16,7 +16,7 @@ import inspect
 import sys
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Sized
 from itertools import zip_longest
-from typing import Any, Generic, Never, ParamSpec, TypeVar, Unpack, overload
+from typing import Any, Generic, Literal, Never, ParamSpec, TypeVar, Unpack, overload
 
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.request_to_job import builder_of, python_runnable
@@ -74,7 +74,7 @@ def job(
     privacy: str = "",
     allow: Sequence[str] = (),
     measurements: Sequence[str] = (),
-    proof: ProofMethod | None = None,
+    proof: Literal[ProofMethod, "confirm"] | None = None,
     replication: int | None = None,
     operators: Sequence[str] = (),
     budget: int | None = None,

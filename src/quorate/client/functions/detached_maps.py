@@ -14,16 +14,18 @@ import msgspec
 from quorate import errors
 from quorate.api.error_codes import error_named
 from quorate.client.batches import batch_process
+from quorate.client.batches.confirm_terms import ConfirmOdds, describe_disputes, share_budget
 from quorate.client.batches.map_store import MapStore
 from quorate.client.batches.quoted_odds import describe_batch_odds
 from quorate.client.batches.records import UNFINISHED, Batch, BatchOrder, BatchRun
-from quorate.client.batches.starting import BatchRequest, launch_batch
+from quorate.client.batches.starting import BatchRequest, choose_confirm_terms, launch_batch
 from quorate.client.batches.terms import compute_most_micro, read_vote_terms
 from quorate.client.blocking import connect
 from quorate.client.client import COLLUDERS_PER_MILLE
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted
-from quorate.client.functions.call_drafts import CallDrafts, PackedCalls
+from quorate.client.drafting.proof_choice import refuse_confirmation
+from quorate.client.functions.call_drafts import CallDrafts, PackedCalls, add_calls
 from quorate.client.functions.map_names import name_detached_map
 from quorate.client.functions.map_parts import make_receipts_folder
 from quorate.client.functions.options import FunctionOptions
@@ -31,6 +33,7 @@ from quorate.home.config import home_folder
 from quorate.market.amount_formatting import in_credits
 from quorate.model.responses.views import Risk
 from quorate.model.runs.trap import RunStatus
+from quorate.verify.confirmation.state import BATCH_COPIES, CONFIRM
 
 CALLS_MAX = 100_000
 JOB_SIZES = (1, 2, 4, 8, 16, 32, 64)
@@ -59,11 +62,19 @@ def require_same_values(before: FunctionOptions, after: FunctionOptions) -> None
 def start_map(calls: PackedCalls, options: FunctionOptions, retry: Retry | None = None) -> Batch:
     """Start the map, or continue the one that was started with the same code, arguments and options."""
     _require_detachable(calls, options)
+    is_confirmed = options.proof == CONFIRM
+    drafted = options
+    if is_confirmed and calls.is_map and options.replication is None:
+        drafted = options.changed({"replication": BATCH_COPIES})
     with connect(options.home) as compute:
         compute.providers()  # the feeder needs this right, which a token may lack
-        drafts = CallDrafts(calls, range(len(calls.inputs)), options)
-        fitted, sized = drafts.draft_sizes(compute, max(calls.inputs, key=len), JOB_SIZES)
-        risk = compute.quote(fitted.draft, COLLUDERS_PER_MILLE).risk
+        drafts = CallDrafts(calls, range(len(calls.inputs)), drafted)
+        fitted, sized = drafts.draft_sizes(
+            compute, max(calls.inputs, key=len), JOB_SIZES[: 1 if is_confirmed else None]
+        )
+        if is_confirmed and options.budget:
+            fitted = compute.fit(share_budget(add_calls(sized[0], [max(calls.inputs, key=len)]), len(calls.inputs)))
+        risk = None if is_confirmed else compute.quote(fitted.draft, COLLUDERS_PER_MILLE).risk
     name = name_detached_map(sized[0], calls.inputs, retry.first_options if retry else options)
     if retry and name != retry.batch.read_order().digest:
         message = "the code, a file or the runtime has changed since the map began, so its calls cannot be retried"
@@ -109,6 +120,9 @@ class _MapRequest(BatchRequest):
 
     def store(self, batch: Batch, runs: Sequence[BatchRun]) -> BatchOrder:
         order = _make_order(batch, self.calls.name, self.options, self.fitted, self.digest)
+        if self.fitted.draft.copies:
+            with connect(self.options.home) as compute:
+                order = msgspec.structs.replace(order, confirm=choose_confirm_terms(compute, self.fitted, batch))
         receipts = bytes(make_receipts_folder(self.options.receipts)) if self.options.receipts else None
         MapStore(batch.folder).write_map(self.drafts, self.calls.inputs, receipts)
         return order
@@ -116,6 +130,10 @@ class _MapRequest(BatchRequest):
     def report_start(self, batch: Batch, runs: Sequence[BatchRun]) -> None:
         if self.risk and (odds := describe_batch_odds(self.risk, len(runs))):
             _say(self.calls, odds)
+        if confirm := batch.read_order().confirm:
+            bound = ConfirmOdds.of(confirm.pool, COLLUDERS_PER_MILLE, len(runs))
+            _say(self.calls, describe_disputes(confirm.pool))
+            _say(self.calls, bound.describe(len(runs)) if runs[1:] else bound.describe(None, "the result"))
         missing = sum(run.state in UNFINISHED for run in runs)
         count = f"{missing:,} of {len(runs):,}" if missing < len(runs) else f"{missing:,}"
         most = in_credits(batch.read_order().most_micro, rough=True)
@@ -125,6 +143,8 @@ class _MapRequest(BatchRequest):
 def _require_detachable(calls: PackedCalls, options: FunctionOptions) -> None:
     for option in ("here", "parts", "shared_interpreter"):
         if getattr(options, option):
+            if options.proof == CONFIRM:
+                raise refuse_confirmation(f"the option {option}")
             message = f"spawn_map cannot be used with the option {option}"
             raise errors.ContradictoryOptions(message, field=option, fix="omit that option, or use map")
     if len(calls.inputs) > CALLS_MAX:
@@ -186,7 +206,7 @@ def _make_order(batch: Batch, function: str, options: FunctionOptions, fitted: F
 
 def _await_first_job(batch: Batch) -> None:
     """Wait until the feeder has a job or says why it has none, so that the caller sees a refusal of the first job."""
-    while not any(run.job for run in batch.list_runs(("waiting", "running"))):
+    while not any(run.job or run.state == "running" for run in batch.list_runs(("waiting", "running"))):
         batch_process.resume(batch)
         progress = batch.read_progress()
         if progress.error:

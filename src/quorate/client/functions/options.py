@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Annotated, TypedDict
+from typing import Annotated, Literal, TypedDict
 
 import msgspec
 
@@ -51,7 +51,7 @@ class JobOptions(TypedDict, total=False):
     privacy: str
     allow: Sequence[str]
     measurements: Sequence[str]
-    proof: ProofMethod | None
+    proof: Literal[ProofMethod, "confirm"] | None
     replication: int | None
     operators: Sequence[str]
     budget: int | None
@@ -91,7 +91,7 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
     privacy: str = ""
     allow: list[str] = []
     measurements: list[str] = []
-    proof: ProofMethod | None = None
+    proof: Literal[ProofMethod, "confirm"] | None = None
     replication: _Positive | None = None
     operators: list[str] = []
     budget: _Positive | None = None

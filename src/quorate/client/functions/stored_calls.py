@@ -3,6 +3,7 @@ by the id of its job. Both readers deliver their results as `MapParts` does."""
 
 from __future__ import annotations
 
+import sys
 import time
 
 from quorate import errors
@@ -70,10 +71,15 @@ class BatchReader:
         # The state is read before the runs, so that no run which ends in between counts as lost.
         progress = self._batch.read_progress()
         unread_before = len(self._unread)
-        for run in self._batch.list_runs(("done", "failed")):
+        # A value that the program has used could not be corrected, so provisional ones are not delivered.
+        ended = [] if progress.is_provisional else self._batch.list_runs(("done", "failed"))
+        for run in ended:
             if run.place in self._unread:
                 self._deliver(run)
                 self._unread.remove(run.place)
+        if progress.is_over and progress.confirmation and ended:
+            for event in progress.confirmation.list_events():
+                print(f"quorate: {progress.function}: {event}", file=sys.stderr)
         if progress.is_over and self._unread:
             self.lost.update(dict.fromkeys(self._unread, _explain_stop(progress)))
             self._unread.clear()

@@ -460,6 +460,9 @@ class Submitter:
         """Seal, sign and send jobs."""
         node_key = self._derive_node_key(key)
         for draft in drafts:
+            if draft.copies:  # as one job, it would be unchecked
+                fix = "use quorate.job or the command line, which run its copies, or choose another proof"
+                raise ContradictoryOptions("a draft with proof confirm is not a single job", field="proof", fix=fix)
             if draft.tier.enclave:
                 from quorate.home.enclave_rules import require_family
 
