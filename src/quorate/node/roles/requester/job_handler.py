@@ -350,6 +350,17 @@ class JobHandler:
     async def spot_checked(self, state: JobState, is_right: bool, caller: Caller) -> None:
         await in_turn(self._node.put, partial(self._requester.marks.note, state, is_right, caller.identities is None))
 
+    async def outvoted(self, state: JobState, agreeing: Iterable[JobId], caller: Caller) -> None:
+        """Record that the `agreeing` copies have outvoted a job. Raises UnknownJob or InvalidField."""
+        found = [state, *map(self._requester.history.get, agreeing)]
+        # A tenant gets the same answer for a job of somebody else as for one that does not exist.
+        copies = [copy for copy in found if copy and caller.owns(copy.job)]
+        if len(copies) < len(found):
+            raise UnknownJob("one of these jobs is not yours", field="outvoted_by", fix="use ids from quorate list")
+        offering = self._requester.market.list_operators(self._node.now())
+        note = self._requester.marks.note_outvoted
+        await in_turn(self._node.put, partial(note, state, copies[1:], offering, caller.identities is None))
+
     async def views(self, states: Iterable[JobState]) -> tuple[JobView, ...]:
         return tuple(await self._node.pacing.each(self.view(state, notes=False) for state in states))
 

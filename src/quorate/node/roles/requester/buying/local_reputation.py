@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 import msgspec
 
@@ -93,13 +93,22 @@ class LocalReputation:
                 accusers = self._list_unproven_accusers(state, operator) if lesson == "wrong" else ()
                 self.learn(operator, core.program.kind, lesson, turn, accusers)
         elif lessons:
-            histories = self._load_histories(core)
-            winners = [operator for operator, lesson in lessons if lesson == "good"]
-            for operator, lesson in lessons:
-                histories[operator] = histories.get(operator, VoteHistory()).after(lesson, self._node.now(), winners)
-            self._node.expiry_index.rows.put(HISTORIES, _build_key(core), pack(_Histories(histories)))
-            self._node.expiry_index.use([(HISTORIES, _build_key(core))], YEAR_DAYS)
-            turn.saves_side_rows = True
+            self.record_vote(core, lessons, [operator for operator, lesson in lessons if lesson == "good"], turn)
+
+    def record_vote(
+        self, core: JobCore, lessons: Sequence[tuple[str, Lesson]], winners: Sequence[str], turn: Turn
+    ) -> None:
+        """Add one vote to the histories that the job's requester has for its kind of program."""
+        histories = self._load_histories(core)
+        for operator, lesson in lessons:
+            histories[operator] = histories.get(operator, VoteHistory()).after(lesson, self._node.now(), winners)
+        self._node.expiry_index.rows.put(HISTORIES, _build_key(core), pack(_Histories(histories)))
+        self._node.expiry_index.use([(HISTORIES, _build_key(core))], YEAR_DAYS)
+        turn.saves_side_rows = True
+
+    def list_operators(self, core: JobCore) -> set[str]:
+        """Return the operators that have a shared score, or a history with the job's requester."""
+        return {*(operator for operator, _ in self._known), *self._load_histories(core)}
 
     def _list_unproven_accusers(self, state: JobState, operator: str) -> tuple[str, ...]:
         """Return all who have outvoted `operator`, up to and including this job, or () if they are enough to be
