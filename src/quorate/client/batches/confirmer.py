@@ -64,8 +64,8 @@ class Confirmer:
         self.open = {copy.key: copy for copy in store.list_open_copies()}
         jobs = {copy.job for copy in self.open.values()}
         self.paid_micro = sum(micro for job, micro in store.batch.read_payments().items() if job not in jobs)
-        self._budget_micro = budget_micro
-        self._prices_max = store.read_prices_max()
+        self.budget_micro = budget_micro
+        self.prices_max = store.read_prices_max()
         self._pauses: dict[str, Pause] = {}
         self._unmatched: set[str] = set()
         self._cancelled: set[str] = set()
@@ -97,7 +97,7 @@ class Confirmer:
         )
         run = Run(draft.limits.run_ms, has_exact_fuel=kind_of(draft.program).is_judged)
         self.store.add_run(name, run, draft, most_micro)
-        self._prices_max[name] = most_micro
+        self.prices_max[name] = most_micro
         self.state.add(name, run)
         self.room = max(0, self.room - 1)
 
@@ -166,14 +166,12 @@ class Confirmer:
         balance_micro = None
         with contextlib.suppress(errors.UserError, errors.WorldError):  # a token may lack the scope
             balance_micro = self.compute.account().balance_micro if starts else None
-        unpaid_micro = sum(
-            self._prices_max.get(one.name, 0) for one in self.open.values() if one.job in self._unmatched
-        )
+        unpaid_micro = sum(self.prices_max.get(one.name, 0) for one in self.open.values() if one.job in self._unmatched)
         for name, operator in starts:
-            most_micro = self._prices_max[name]
-            held_micro = sum(self._prices_max.get(copy.name, 0) for copy in self.open.values())
+            most_micro = self.prices_max[name]
+            held_micro = sum(self.prices_max.get(copy.name, 0) for copy in self.open.values())
             unpaid_micro += most_micro
-            if self._budget_micro is not None and self.paid_micro + held_micro + most_micro > self._budget_micro:
+            if self.budget_micro is not None and self.paid_micro + held_micro + most_micro > self.budget_micro:
                 message = "the rest of the budget does not cover the next copy"
                 self.shortage = errors.UnaffordableJob(message, field="budget")
                 return
