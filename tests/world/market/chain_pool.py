@@ -32,6 +32,7 @@ class LongWork(NamedTuple):
     hours: int = 24
     segment_minutes: int = 30
     seed: int = 1
+    is_desktops: bool = True
 
     @property
     def segments(self) -> int:
@@ -91,7 +92,8 @@ def run_long_work(work: LongWork) -> Figures:
         world.wire.taps.clear()  # Checks of each message cost much. Those of the ledger and the jobs stay.
         client = world.customers[0]
         pool = Pool(CONDITION, list(world.town.providers), record, now_s())
-        churn = [asyncio.ensure_future(busy_pool.come_and_go(world, name, record)) for name in pool.names]
+        desktops = pool.names if work.is_desktops else []
+        churn = [asyncio.ensure_future(busy_pool.come_and_go(world, name, record)) for name in desktops]
         drafts = [work.make_draft(run, b"") for run in range(work.runs)]
         batch = SegmentBatch(work, drafts, await client.quote(drafts[0], 250))
         await run_blocking(client, batch.feed)
