@@ -25,8 +25,8 @@ from quorate.verify.confirmation.state import WAIT_MS, Cause, Claim, Request, Ru
 
 BILL_FACTOR = 4
 """Processor time differs this much between honest machines."""
-EXACT_BILL_FACTOR = 2
-"""Counted fuel does not differ, but an operator may change its prices."""
+EXACT_BILL_FACTOR = 1.5
+"""Counted fuel does not differ, but an operator may change its prices. With 2, doubled bills would pass."""
 BILL_FUEL_MIN = 500 * FUEL_PER_CPU_MS
 """A lower bill counts as this much, because the time of a short run is mostly noise."""
 LOSSES_MAX = 3
@@ -261,7 +261,8 @@ class Confirmations:
         """
         claims = self._list_standing(run)
         lead = run.claims.index(claims[0])
-        return sum(one.drawn_after > lead for one in (*claims, *run.asked.values()))
+        drawn = [claim.drawn_after for claim in claims] + [request.drawn_after for request in run.asked.values()]
+        return sum(after > lead for after in drawn)
 
     def _is_disputed(self, run: Run) -> bool:
         claims = self._list_standing(run)
@@ -393,5 +394,5 @@ class Confirmations:
         self._review_all()
 
 
-def _find_bill_factor(run: Run) -> int:
+def _find_bill_factor(run: Run) -> float:
     return EXACT_BILL_FACTOR if run.has_exact_fuel else BILL_FACTOR
