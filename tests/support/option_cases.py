@@ -77,7 +77,8 @@ OPTIONS = shlex.split(
     render-to=html octave container=tool.tar use-entrypoint without=clock send-needed skip-missing fetch fetch-private
     seed=0 seed=7 input=a.txt array=a.txt input-type=text/plain output-type=text/plain privacy=sealed privacy=none
     privacy=enclave privacy=shares privacy=split operators=a,b,c anonymous metadata=plain metadata=padded public
-    repeatable same-processor replication=1 replication=3 proof=quorum proof=trust proof=stark threshold=2 threshold=3
+    repeatable same-processor replication=1 replication=3 proof=quorum proof=trust proof=stark proof=confirm
+    threshold=2 threshold=3
     bond=2000 away one-in=5 allow=own-sequencer measurement=HEX cut=1,2 epsilon=64 samples=model-input.npy
     hours=0.5 run-seconds=20 memory-mib=512 fuel=1000000 array-seconds=20 output-kib=64 cpu-cores=1 storage-mib=64
     bandwidth-kib=64 gpu-units=1 region=eu label=purpose=audit no-ray match-seconds=20 transfer-seconds=1000

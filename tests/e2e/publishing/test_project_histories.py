@@ -64,6 +64,9 @@ PROGRAM = re.compile(r"\w+\.py|factor\w*\.txt|quorate\.toml")
 """These files name each other, so a person who resolves a conflict takes them from the same side."""
 SOURCE = re.compile(rf"{PROGRAM.pattern}|samples/\w+\.txt")
 PART = re.compile(r"parts/\w+\.txt")
+FORMER_STEP = re.compile(
+    r"error: a step looks for (?P<results>parts/.*), from (?P<script>\S+), which is no longer a step"
+)
 CONFLICT_MARKER = re.compile(r"(?m)^(<{7}|={7}|>{7}).*\n")
 GIT_ENVIRONMENT = {
     "GIT_CONFIG_GLOBAL": os.devnull,
@@ -276,6 +279,13 @@ class History:
             done = cli_for(self._capfd, self._monkeypatch, copy.machine / "home")(*line.split())
         if done.code != 0 or copy in self.copies:
             self.log += [f"    {one}" for one in done.err.splitlines()]
+        if found := FORMER_STEP.search(" ".join(done.err.split())):
+            # A merge can undo the renaming of a script, and remove the samples from which its successor would be known.
+            assert not (copy.folder / found["script"]).exists(), done
+            self._say(copy, "delete the old results, as the error advises")
+            for name in PART.findall(found["results"]):
+                (copy.folder / name).unlink()
+            return self._type(copy, line)
         assert done.code == 0, done
         return Outcome(done.out, copy.read())
 

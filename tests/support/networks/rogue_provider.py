@@ -62,6 +62,8 @@ class RogueEngine:
         way, before = self._role.way_of(task.id), self._last
         if way in ("slow_loris", "never_starts"):
             await asyncio.sleep(3600)
+        while task.requester and self._role.way == "holding":  # unlike the others, this way ends when the file changes
+            await asyncio.sleep(0.1)
         if way == "false_failure":
             return Execution(status=RunStatus.WORKER_DEATH)
         ended: Execution = await self._pool.run(task)
@@ -75,6 +77,13 @@ class RogueEngine:
             return msgspec.structs.replace(ended, output=encode(Tensors((*rest, last))))
         if way == "colluder":
             return msgspec.structs.replace(ended, output=b"as agreed among us")
+        if way == "job_colluder" and task.requester:  # a self-test has no requester
+            return msgspec.structs.replace(ended, output=b"as agreed among us")
+        if way == "own_output" and task.requester:
+            return msgspec.structs.replace(ended, output=self._role.node.node_id)
+        if way == "other_files" and task.requester:
+            files = (msgspec.structs.replace(file, content=file.content.upper()) for file in ended.files)
+            return msgspec.structs.replace(ended, files=tuple(files))
         if way == "stale_result" and before is not None:
             return before
         return ended

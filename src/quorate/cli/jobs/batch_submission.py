@@ -373,8 +373,7 @@ def quote_runs(first: Draft, count: int, options: JobOptions, share: int, output
         count, run_most_micro, are_chains=are_chains, confirm=confirm
     )
     if confirm:
-        who_sees = (describe_disputes(confirm.pool),) if first.private else quote.who_sees
-        quote = msgspec.structs.replace(quote, who_sees=who_sees)
+        quote = msgspec.structs.replace(quote, who_sees=(describe_disputes(confirm.pool), *quote.who_sees))
     if output.json:
         totals: dict[str, object] = {"runs": count, "most_micro": most_micro}
         totals |= BatchOdds.of(quote.risk, count)._asdict()

@@ -28,6 +28,8 @@ if TYPE_CHECKING:
     from quorate.client.draft import Draft
 
 PLACES_PER_SLOT = 1.75
+RUNS_AT_ONCE = 4
+VOTE_MEMBERS = 4
 PRICE_MARGIN = 2
 """A copy may cost this multiple of the highest quoted price. An operator that asks for more counts as away."""
 
@@ -93,10 +95,14 @@ def _compute_price_factors(offers: Sequence[OfferLine]) -> dict[str, int]:
 
 
 def share_budget(draft: Draft, runs: int) -> Draft:
-    """Return the draft with a part of a budget that the user has named for all copies. That part decides its fuel."""
-    if draft.hold != "named" or "fuel" not in draft.left_open:
+    """Return the draft with the budget of one copy, which decides its fuel unless the user has set that.
+
+    By default a copy gets as much as a member of a vote. A named budget is for all `runs`, a few of which run at once.
+    """
+    if "fuel" not in draft.left_open:
         return draft
-    share_micro = draft.budget_micro // (draft.copies * min(runs, 4))
+    shares = draft.copies * min(runs, RUNS_AT_ONCE) if draft.hold == "named" else VOTE_MEMBERS
+    share_micro = draft.budget_micro // shares
     return dataclasses.replace(draft, budget_micro=MicroCredits(max(1, share_micro)))
 
 

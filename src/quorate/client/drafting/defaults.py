@@ -122,7 +122,8 @@ def within_caps(draft: Draft, caps: JobLimits) -> Draft:
 def needs_fuel_first(draft: Draft) -> bool:
     """Return whether the draft returns its files at its fuel limit, but not at its time limit. That holds for a segment
     in WebAssembly, because a jury could not confirm a stop by time (docs/spec/segments.md)."""
-    return bool(draft.segment) and kind_of(draft.program).is_judged and method_of(draft.proof).is_single_run
+    is_single_run = method_of(draft.proof).is_single_run and not draft.copies
+    return bool(draft.segment) and kind_of(draft.program).is_judged and is_single_run
 
 
 def put_fuel_first(draft: Draft) -> Draft:

@@ -16,7 +16,6 @@ import msgspec
 from quorate import errors
 from quorate.api.error_codes import error_named
 from quorate.client.batches.confirm_progress import explain_stop, list_outvoted
-from quorate.client.batches.confirm_terms import PRICE_MARGIN
 from quorate.client.batches.confirmer import UNREADABLE, Confirmer, explain_claim
 from quorate.client.batches.copy_store import CopyStore
 from quorate.client.batches.records import Batch, BatchKind, StoredError
@@ -30,7 +29,6 @@ from quorate.client.each.run_work import OpenedRuns, RunEndings, RunWork, Starte
 from quorate.client.functions.part_window import Part
 from quorate.client.results.array_elements import Element
 from quorate.client.results.result import Result
-from quorate.model.units import MicroCredits
 from quorate.verify.confirmation.state import Claim
 from quorate.verify.patient_odds import count_two_thirds
 
@@ -101,8 +99,8 @@ class ConfirmedRuns:
                 self._unsaved[name] = None
             elif not has_ended:
                 unsent.append(Part([run.place]))
-        for name, run in list(self._state.runs.items()):
-            if name not in self._places and run.final_outcome is None:  # the user has changed or removed its input
+        for name in [name for name, stored in self._state.runs.items() if stored.final_outcome is None]:
+            if name not in self._places:  # the user has changed or removed its input
                 self._remove(name)
         return [part.places[0] for part in self._work.select_waiting(unsent)]
 
@@ -157,8 +155,8 @@ class ConfirmedRuns:
 
     def _fit(self, draft: Draft) -> Draft:
         """Return the draft with the batch's limits and program. Raises CohortTooLarge if that must wait."""
-        budget_micro = MicroCredits(PRICE_MARGIN * max(1, self._order.run_most_micro))
-        draft, quote = self._compute.fit(dataclasses.replace(self._terms.pin(draft), budget_micro=budget_micro))
+        draft, quote = self._compute.fit(draft)
+        draft = self._terms.pin(draft)
         if quoted := next((one for one in draft.variants if one.program == self._terms.program), None):
             return quoted
         if quote.error:
@@ -184,6 +182,8 @@ class ConfirmedRuns:
         # After a kill, a chain must get the same copy again. Otherwise prefer the operators that are online.
         claims.sort(key=lambda claim: (claim.job != run.job, claim.operator not in self._confirmer.ready))
         if is_saved or any(self._accept(name, claim) for claim in claims):
+            with contextlib.suppress(errors.UnknownJob):  # the node removes the oldest jobs first
+                self._work.keep_receipts(self._compute, [claim.job for claim in self._state.runs[name].claims])
             self._failed_downloads.pop(name, None)
             del self._unsaved[name]
         elif not self._store.has_draft(name):  # an earlier command has confirmed it, and the node has lost the result

@@ -174,6 +174,9 @@ class RunWork:
     def explain_failure(self, started: StartedRuns, error: errors.QuorateError) -> None:
         """Complete the error of a job that has no result."""
 
+    def keep_receipts(self, compute: Quorate, jobs: Iterable[str]) -> None:
+        """Save the receipts of these jobs, if the user has asked for that."""
+
     def read(self, compute: Quorate, started: StartedRuns, result: Result) -> OpenedRuns:
         """Open a job's result. Raises a UserError if a script has lacked something."""
         runs = OpenedRuns(result, result.elements(), compute.element_logs(started.job))

@@ -126,7 +126,8 @@ def job(
         allow: Weaker or simulated components that you accept, such as `sim-enclave`.
         measurements: With `privacy="enclave"`, the launch measurements (in hexadecimal) of the enclave images that you
             trust. Requires `allow=["untested-enclave"]`.
-        proof: How the result is checked; see `Builder.proof`. Default: your own node runs the job if it can;
+        proof: How the result is checked; see `Builder.proof`. With `confirm`, the calls run as a detached map.
+            Default: your own node runs the job if it can;
             otherwise `quorum`, a vote among the providers.
         replication: How many providers run the job. Default: 4, or fewer if the network has fewer that fit.
         operators: The names of the only operators that may run the job. Default: any operator.

@@ -72,7 +72,7 @@ def start_map(calls: PackedCalls, options: FunctionOptions, retry: Retry | None 
         fitted, sized = drafts.draft_sizes(
             compute, max(calls.inputs, key=len), JOB_SIZES[: 1 if is_confirmed else None]
         )
-        if is_confirmed and options.budget:
+        if is_confirmed:
             fitted = compute.fit(share_budget(add_calls(sized[0], [max(calls.inputs, key=len)]), len(calls.inputs)))
         risk = None if is_confirmed else compute.quote(fitted.draft, COLLUDERS_PER_MILLE).risk
     name = name_detached_map(sized[0], calls.inputs, retry.first_options if retry else options)
