@@ -52,9 +52,12 @@ def test_more_than_a_third_of_the_operators_exclude_a_liar_also_after_a_restart(
         await client.report_outvoted(wrong, right[:2])
         assert await is_quoted(client, draft), "two of six operators are not more than a third"
         await client.report_outvoted(wrong, right)
+        scores = dict(world.nodes[0].role.experience._known)
         await world.nodes[0].kill()
         await world.nodes[0].start()
         assert not await is_quoted(client, draft)
+        await client.report_outvoted(wrong, right)
+        assert world.nodes[0].role.experience._known == scores, "a repeated report does not delay the recovery"
 
     play(story, providers=6, members={"wrong_byte": 1})
 
@@ -101,6 +104,17 @@ def test_a_dispute_with_two_liars_is_one_vote_of_each_winner() -> None:
     play_scripts(story, lambda number: {} if number > 1 else shuffled(0), providers=5)
 
 
+def test_a_copy_that_has_reached_its_limit_is_not_held_against_its_operator() -> None:
+    async def story(world: World) -> None:
+        client = world.customers[0]
+        slow, *right = await run_copies(client, clocked(world, draft_in(world, "trust")), range(4))
+        assert (await client.result(slow)).status == "out_of_fuel"
+        with pytest.raises(InvalidField, match="has no complete result"):
+            await client.report_outvoted(slow, right)
+
+    play_scripts(story, lambda number: {} if number else {"status": "out_of_fuel"})
+
+
 def test_a_tenant_neither_lowers_the_shared_score_nor_names_the_jobs_of_others() -> None:
     async def story(world: World) -> None:
         owner, tenant = world.customers[0], (await person(world, "ann", "research")).client
@@ -137,7 +151,7 @@ def test_only_results_of_one_run_at_different_operators_are_evidence() -> None:
         await client.cancel(cancelled := await client.submit(pinned(draft, 2)))
         await client.wait_settled(cancelled)
         for accused, accuser in ((wrong, cancelled), (cancelled, wrong)):
-            with pytest.raises(InvalidField, match="has no result of a single operator"):
+            with pytest.raises(InvalidField, match="has no complete result of a single operator"):
                 await client.report_outvoted(accused, [right, accuser])
         with pytest.raises(InvalidField, match="an outvoted job cannot be right"):
             await client.api.ask(endpoints.spot_checked, endpoints.SpotFinding(wrong, outvoted_by=right))

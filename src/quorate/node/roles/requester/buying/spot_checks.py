@@ -13,6 +13,7 @@ from quorate.errors import InvalidField
 from quorate.jobs.requester.state import JobState
 from quorate.market.local_reputation import Lesson, is_dissent_proven
 from quorate.model.responses.views import SpotMark
+from quorate.model.runs.trap import RunStatus
 from quorate.node.loop.loop_turn import Turn
 from quorate.node.loop.rows import pack, unpack
 from quorate.node.node import Node
@@ -22,6 +23,8 @@ from quorate.verify.methods import method_of
 
 FINDINGS, RECORDS = "spot_finding", "spot_record"
 COUNTED = "counted_copy"  # the jobs that a report of an outvoted copy has counted
+CUT_SHORT = ("stopped", RunStatus.OUT_OF_FUEL)
+"""An honest provider may end a run like this, although faster ones finish it."""
 SPANS_MAX = 16  # the most `doubted` time spans of one operator; beyond that, the first two are merged
 
 
@@ -119,8 +122,8 @@ def _require_dispute(wrong: JobState, right: Sequence[JobState]) -> None:
     copies = (wrong, *right)
     cores = [state.value.core for state in copies]
     votes = [(vote.status, vote.tag, vote.log_tag) for state in copies if (vote := state.accepted)]
-    if not all(state.only_operator and state.accepted and state.accepted.status != "stopped" for state in copies):
-        fault = "one of these jobs has no result of a single operator"
+    if not all(state.only_operator and state.accepted and state.accepted.status not in CUT_SHORT for state in copies):
+        fault = "one of these jobs has no complete result of a single operator"
     elif len({state.only_operator for state in copies}) < len(copies):
         fault = "two of these jobs ran at the same operator"
     elif len({(one.requester, one.program, one.limits, one.started_ms) for one in cores}) > 1:
