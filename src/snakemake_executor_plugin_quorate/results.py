@@ -42,8 +42,12 @@ def fetch_result(compute: quorate.Quorate, view: quorate.JobView) -> quorate.Res
         raise errors.JobRejected(cause, fix=f"{fix}; if a provider reached a limit, {LIMITS_FIX}") from None
 
 
+def locate_receipt(step: Step, job: str) -> Path:
+    return RECEIPTS / step.rule / f"{job[:12]}.json"
+
+
 def save_receipt(compute: quorate.Quorate, step: Step, job: str) -> Path:
-    path = RECEIPTS / step.rule / f"{job[:12]}.json"
+    path = locate_receipt(step, job)
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_bytes(to_json(compute.receipt(job)))
     return path

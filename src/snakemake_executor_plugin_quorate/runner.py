@@ -13,6 +13,7 @@ from pathlib import Path
 
 import quorate
 from quorate import errors
+from quorate.verify.confirmation.state import CONFIRM, SEQUENCE_COPIES
 from quorate.verify.patient_odds import REDRAWS_MAX
 from snakemake_executor_plugin_quorate.metadata import METADATA_SCRIPT, write_metadata_script
 from snakemake_executor_plugin_quorate.quoted_pool import QuotedPool, ThinPoolError
@@ -34,6 +35,7 @@ WHAT_DIFFERS = (
     "do, is not kept, and statically linked programs may see wrong dates"
 )
 ACCEPT_SMALLER_POOL = "to go on with worse odds, run Snakemake again with --quorate-accept-smaller-pool"
+WAITS_FOR_CREDITS = "some jobs wait for credits, because each running job holds the most that it can cost"
 LOST_PROVIDERS = ("TransferTimeout", "VerifyTimeout", "JobRejected", "MatchTimeout")
 
 
@@ -49,12 +51,15 @@ class Runner:
     run does not pay again. `data` has the stamps of the local files that each data set can stand in for.
     """
 
+    thin_pool_fix = ACCEPT_SMALLER_POOL
+
     def __init__(self, compute: quorate.Quorate, settings: ExecutorSettings, say: Callable[[str], None]) -> None:
         self.compute = compute
         self.jobs = Records("jobs")
         self.data = Records("data")
         self.stopping = threading.Event()
         self.paid_micro = 0
+        self.copies = (settings.replication or SEQUENCE_COPIES) if settings.proof == CONFIRM else 0
         self.pool = QuotedPool(compute, say, accepts_smaller=settings.accept_smaller_pool)
         self._settings = settings
         self._say = say
@@ -67,7 +72,8 @@ class Runner:
         draft, quote = self.compute.fit(self._build_draft(step, budget_micro))
         if quote.error:
             raise getattr(errors, quote.error, errors.JobFailed)(quote.detail)
-        for sentence in (WHAT_IS_SENT, *quote.who_sees, WHAT_DIFFERS):
+        # The quote of a copy knows only of its one provider.
+        for sentence in (WHAT_IS_SENT, *(() if draft.copies else quote.who_sees), WHAT_DIFFERS):
             self._say(sentence)
         return draft, quote
 
@@ -112,6 +118,8 @@ class Runner:
             note=self._say,
         )
         builder.name(step.rule).resources(cpu_cores=step.threads, storage_bytes=step.disk_bytes)
+        if self.copies and step.is_voted:
+            builder.proof(CONFIRM).replication(self.copies)
         if budget_micro is not None:
             builder.budget(budget_micro)
         return builder.build()
@@ -181,7 +189,7 @@ class Runner:
                 with self._submitting:
                     return self._submit(step, digest)
             except ThinPoolError as error:
-                self._say(f"jobs wait, because {error}; {ACCEPT_SMALLER_POOL}")
+                self._say(f"jobs wait, because {error}; {self.thin_pool_fix}")
                 self.stopping.wait(SHORTAGE_POLL_S)
                 deadline = time.monotonic() + SHORTAGE_S_MAX  # like a batch, this wait has no limit
             except (errors.CohortTooLarge, errors.MatchTimeout, errors.NoNetwork, errors.QueueFull) as error:
@@ -211,18 +219,26 @@ class Runner:
         """Wait until the budget and the balance cover the job. Only a job that runs alone gets less than its usual
         limit of processor time, because less might make it fail."""
         while not self.stopping.is_set():
-            with self._money:
-                others = len(self._held_micro)
-                left_micro = self._settings.budget * MICRO - self.paid_micro - sum(self._held_micro.values())
+            left_micro, others = self._find_rest()
             draft, quote = self.quote(step)
             if quote.escrow_micro <= left_micro and not (others and draft.hold == "shrunk"):
                 return draft, quote
             if not others:
                 return self._quote_with_rest(step, max(1, math.floor(left_micro)))
-            self._say("some jobs wait for credits, because each running job holds the most that it can cost")
-            while len(self._held_micro) >= others and not self.stopping.wait(POLL_S):
+            self._say(WAITS_FOR_CREDITS)
+            while self._find_rest()[1] >= others and not self._pause():
                 pass
         raise errors.Interrupted("Snakemake is stopping")
+
+    def _find_rest(self) -> tuple[float, int]:
+        """Return what is neither paid nor held of the budget, and how many jobs hold a part of it."""
+        with self._money:
+            held_micro = sum(self._held_micro.values())
+            return self._settings.budget * MICRO - self.paid_micro - held_micro, len(self._held_micro)
+
+    def _pause(self) -> bool:
+        """Give the running jobs time to end, and return whether Snakemake is stopping."""
+        return self.stopping.wait(POLL_S)
 
     def _quote_with_rest(self, step: Step, left_micro: int) -> tuple[quorate.Draft, quorate.Quote]:
         with contextlib.suppress(errors.UnaffordableJob):
@@ -260,3 +276,7 @@ class Runner:
             if error.field != "timeout":
                 raise
             return None
+
+    def close(self, *, is_complete: bool) -> None:
+        """End this run of Snakemake, which `is_complete` if all its jobs have succeeded."""
+        self.compute.close()

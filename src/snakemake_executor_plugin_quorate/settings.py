@@ -2,6 +2,7 @@
 
 import math
 from dataclasses import dataclass, field
+from typing import Optional
 
 from snakemake_interface_executor_plugins.settings import ExecutorSettingsBase
 
@@ -26,6 +27,17 @@ class ExecutorSettings(ExecutorSettingsBase):
     )
     budget: float = field(
         default=math.inf, metadata={"help": "The most that all jobs of this command may cost together, in credits."}
+    )
+    proof: str = field(
+        default="quorum",
+        metadata={
+            "help": "How steps are checked: by a vote (quorum), or by operators that run them in turn (confirm).",
+            "choices": ["quorum", "confirm"],
+        },
+    )
+    replication: Optional[int] = field(  # noqa: UP045 (Snakemake understands no other form)
+        default=None,
+        metadata={"help": "With --quorate-proof confirm, how many operators must give the same result. Default: 3."},
     )
     accept_smaller_pool: bool = field(
         default=False,

@@ -120,6 +120,7 @@ def test_a_workflow_runs_with_a_vote_and_a_receipt_for_each_step(net: Network, f
     assert "does not declare 'side'" in printed
     assert "UNCHECKED" not in printed
     assert printed.count("no wrong result is accepted") == 1
+    assert printed.count("--quorate-proof confirm pays for about 3 runs of each step in place of 3; if 1 of") == 1
     assert printed.index("no wrong result is accepted") < printed.index("Execute 1 jobs")
     assert printed.index("providers of each job can read") < printed.index("Execute 1 jobs")
     (first,) = [view for view in flow.list_jobs() if view.name == "sort"]
