@@ -46,6 +46,7 @@ STRATEGIES = {
     "once": "they tell one lie at a time, until one is confirmed",
     "burst": "they earn trust until half of the runs have begun, tell up to 30 lies at once, and are honest again",
     "staller": "as `once`, but they accept every copy that would confirm a right result, and never start it",
+    "blocker": "they confirm honestly, so that they stay, but accept every first copy and never start it",
     "framer": "they bill almost nothing, deliver in heaps, and in the second half contradict honest results together",
 }
 HONEST_FUEL = 8 * rules.BILL_FUEL_MIN
@@ -82,7 +83,7 @@ class Trial(NamedTuple):
 class Figures(NamedTuple):
     """`bound` is the printed one, and `thin_bound` that for a third dropping out. `runs_paid` counts the jobs that were
     paid anything, for each run or segment. `stray_jobs` had a provider but are not in the feeder's records, and
-    `repeats` are the results that an operator has delivered for the second time."""
+    `unused_results` were delivered but are no claim, such as those of withdrawn copies."""
 
     finished: int
     wrong: int
@@ -96,7 +97,7 @@ class Figures(NamedTuple):
     hours: float
     kills: int
     stray_jobs: int
-    repeats: int
+    unused_results: int
 
 
 def name_operator(provider: str) -> str:
@@ -152,7 +153,8 @@ class Ring:
         return is_lie
 
     def stalls(self, given: bytes) -> bool:
-        return self.strategy == "staller" and bool(self._list_truthful(self._feeder.names[given]))
+        is_first = not self._list_truthful(self._feeder.names[given])
+        return self.strategy == ("blocker" if is_first else "staller")
 
 
 class BillingMachine(Machine):
@@ -259,7 +261,7 @@ def measure(world: World, feeder: Feeder, ring: Ring, right: list[bytes], span_s
         hours=round(span_s / HOUR_S, 1),
         kills=feeder.kills,
         stray_jobs=sum(key.hex() not in feeder.payments for key, job in world.jobs.states.items() if job.agreement),
-        repeats=len(delivered) - len(distinct),
+        unused_results=len(delivered) - len(distinct),
     )
 
 

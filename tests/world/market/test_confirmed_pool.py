@@ -18,7 +18,7 @@ def test_a_feeder_that_is_killed_again_and_again_pays_for_two_copies_of_each_run
     found = run_trial(Trial("none", jobs=12, seed=FRESH, kills_per_mille=50))
     assert found.kills > 0
     assert (found.finished, found.wrong, found.runs_paid) == (12, 0, 2), found
-    assert (found.stray_jobs, found.repeats) == (0, 0), found
+    assert (found.stray_jobs, found.unused_results) == (0, 0), found
 
 
 def test_colluders_that_always_lie_are_outvoted_although_the_feeder_is_killed() -> None:
@@ -45,3 +45,10 @@ def test_a_desktop_that_sleeps_for_a_weekend_is_awaited_and_stays() -> None:
 def test_chains_go_on_from_released_results_although_the_feeder_is_killed() -> None:
     found = run_trial(Trial("none", jobs=2, seed=FRESH, copies=SEQUENCE_COPIES, segments=4, kills_per_mille=20))
     assert (found.finished, found.wrong, found.runs_paid, found.stray_jobs) == (2, 0, SEQUENCE_COPIES, 0), found
+
+
+def test_an_operator_that_never_starts_first_copies_holds_up_a_chain_only_once() -> None:
+    """Each such copy is given up after a day, and a segment takes two hours at most."""
+    found = run_trial(Trial("blocker", jobs=1, copies=SEQUENCE_COPIES, segments=16))
+    assert (found.finished, found.wrong) == (1, 0), found
+    assert 24 < found.hours < 25 * len(RING) + 2 * 16, found

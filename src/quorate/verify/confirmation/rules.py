@@ -48,6 +48,7 @@ class Confirmations:
         self.changed: set[str] = set()
         self.unconfirmed: dict[str, None] = {}
         self._owed = Counter(name for run in runs.values() for name in run.asked)
+        self._passes = Counter(name for run in runs.values() for name in run.passed)
         self._review_all()
         self.changed.clear()
 
@@ -87,6 +88,7 @@ class Confirmations:
         if run is None or name not in run.asked:
             return
         if run.asked[name].due_ms is None:
+            self._passes[name] += name not in run.passed
             run.passed = [*(other for other in run.passed if other != name), name]
             self._withdraw(key, [name])
         if was_paid:
@@ -211,9 +213,15 @@ class Confirmations:
         return starts, sum(room.values())
 
     def _pick_volunteer(self, key: str, names: Sequence[str]) -> str:
-        """Ask one of these operators for a copy that no bound relies on. Those that have passed on it come last."""
+        """Ask one of these operators for a copy that no bound relies on. Those that have passed on it come last.
+
+        Of the others, those that have passed on the fewest runs come first. Otherwise an operator that accepts such
+        copies and never starts them could hold up every step of a chain, and would never be dropped for it.
+        """
         run = self.runs[key]
         fresh = [name for name in names if name not in run.passed]
+        fewest = min((self._passes[name] for name in fresh), default=0)
+        fresh = [name for name in fresh if self._passes[name] == fewest]
         name = self._draw(key, fresh) if fresh else min(names, key=run.passed.index)
         self._ask(key, name, Request(drawn_after=len(run.claims)))
         return name
