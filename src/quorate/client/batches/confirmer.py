@@ -19,6 +19,7 @@ from quorate.client.draft import Draft
 from quorate.crypto.digests import digest
 from quorate.execute.kinds import kind_of
 from quorate.market.pricing import MEGA_FUEL
+from quorate.model.job_listing import name_copy
 from quorate.model.responses.views import JobView
 from quorate.model.runs.trap import RunStatus
 from quorate.model.units import MicroCredits, Millis
@@ -89,6 +90,7 @@ class Confirmer:
         draft = dataclasses.replace(
             fitted,
             copies=0,
+            listed_name=name_copy(fitted.listed_name),
             started_ms=fitted.started_ms or Millis(wall_clock.now_ms()),
             budget_micro=MicroCredits(PRICE_MARGIN * max(1, most_micro)),
             choices=(),
@@ -235,7 +237,9 @@ class Confirmer:
             return None
         if result.status == RunStatus.OUT_OF_FUEL and not self.state.runs[copy.name].has_exact_fuel:
             return Claim(copy.operator, view.job, LIMIT, fuel, has_output=False)
-        return Claim(copy.operator, view.job, digest("confirmed result", *parts).hex(), fuel)
+        has_large_files = view.elements == 1 and bool(result.large_files())
+        outcome = digest("confirmed result", *parts).hex()
+        return Claim(copy.operator, view.job, outcome, fuel, has_large_files=has_large_files)
 
     def _has_reported_failure(self, view: JobView) -> bool:
         """Return whether the provider has signed the failure. The node reports a timeout for a silent one too."""
