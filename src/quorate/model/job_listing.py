@@ -8,6 +8,8 @@ from quorate.errors import InvalidField
 from quorate.model.outcome import ENDINGS
 
 NAME_CHARACTERS_MAX = 80
+COPY_MARK = "(copy)"
+"""Ends the name of a job that is one of several copies. The client will ask for the large files of only one."""
 OPEN_STATES = ("pending", "assigned", "running")
 STATE_WORDS = ("open", *OPEN_STATES, *sorted(ENDINGS))
 SHORT_BYTES = 8
@@ -19,6 +21,10 @@ BACKWARDS = bytes(reversed(range(256)))
 def compute_list_position(time_ms: int, job: bytes) -> bytes:
     """Return where a job stands in a node's list, which has the newest first. In hexadecimal, this is a cursor."""
     return (time_ms.to_bytes(6) + job[:SHORT_BYTES]).translate(BACKWARDS)
+
+
+def name_copy(name: str) -> str:
+    return f"{name[: NAME_CHARACTERS_MAX - len(COPY_MARK) - 1]} {COPY_MARK}".lstrip()
 
 
 def checked_name(name: str, field: str = "name") -> str:

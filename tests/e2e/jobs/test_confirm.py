@@ -6,6 +6,7 @@ import json
 import shlex
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -24,7 +25,9 @@ from tests.support.terminal import cli_for
 from quorate import Job, errors
 from quorate.api.error_codes import exit_code
 from quorate.client.batches import starting
+from quorate.client.batches.copy_store import CopyStore
 from quorate.client.batches.records import find_batch, list_batches
+from quorate.model.units import MIB
 from quorate.node.deployment.configs import Switches
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
@@ -308,3 +311,41 @@ def test_a_client_never_submits_a_confirmed_draft_as_one_unchecked_job(client):
     draft = Job.builder().wasm(bytes(wasmtime.wat2wasm(CLOCK))).public_input(b"").proof("confirm").build()
     with pytest.raises(errors.ContradictoryOptions, match="not a single job"):
         client.submit(draft)
+
+
+def test_the_node_downloads_the_large_files_of_only_one_copy(typed, network):
+    write({"large.py": "open('large.bin', 'wb').write(b'x' * 65 * 2**20)\n"})
+
+    def measure_node() -> int:
+        return sum(path.stat().st_size for path in (network.home / "node").rglob("*") if path.is_file())
+
+    before = measure_node()
+    set_way(network, "holding", 3)
+    line = "--seeds 1 --proof confirm --replication 3 --operators operator-1,operator-2,operator-3"
+    while True:  # the operator that holds its job may have got the first copy
+        batch = find_batch(typed(f"submit --force {line} large.py").out.strip())
+        first = until(CopyStore(batch).list_open_copies, 60)[0]
+        if first.operator != "operator-3":
+            break
+        typed(f"cancel {batch.id}")
+    until(lambda: any(len(run.claims) == 2 for run in CopyStore(batch).read_runs().values()), 120, 0.2)
+    time.sleep(2)
+    assert measure_node() - before < 32 * MIB
+    set_way(network, "honest", 3)
+    typed("status --watch")
+    assert Path("elements/1/large.bin").read_bytes() == b"x" * 65 * MIB
+    assert 65 * MIB < measure_node() - before < 100 * MIB
+
+
+def test_a_chain_passes_on_a_large_state_and_a_single_job_returns_a_large_file(typed):
+    source = """import os, sys
+is_first = not os.path.exists("large.bin")
+open("large.bin", "ab").write(b"x" * 65 * 2**20 if is_first else b"end")
+sys.exit(int(sys.argv[1]) * is_first)
+"""
+    write({"grow.py": source})
+    line = "--runtime native --proof confirm --replication 2"
+    typed(f"run {line} --checkpoint-exit-code 85 --out chain grow.py 85")
+    assert Path("chain/large.bin").read_bytes() == b"x" * 65 * MIB + b"end"
+    typed(f"run {line} --out single grow.py 0")
+    assert Path("single/large.bin").stat().st_size == 65 * MIB

@@ -81,9 +81,6 @@ class RogueEngine:
             return msgspec.structs.replace(ended, output=b"as agreed among us")
         if way == "own_output" and task.requester:
             return msgspec.structs.replace(ended, output=self._role.node.node_id)
-        if way == "other_files" and task.requester:
-            files = (msgspec.structs.replace(file, content=file.content.upper()) for file in ended.files)
-            return msgspec.structs.replace(ended, files=tuple(files))
         if way == "stale_result" and before is not None:
             return before
         return ended

@@ -107,16 +107,11 @@ def deliver_confirmed(batch: Batch, where: Destination, output: OutputOptions, *
     line = render.printable("; ".join([line, *progress.confirmation.list_events()]))
     confirmed = Confirmed(line, facts, progress.paid_micro)
 
+    job = batch.list_runs()[0].job
+
     async def deliver(client: Client) -> int:
-        if has_run and not output.json and (log := split_off_remarks(await client.logs(right[0].job))[0]):
+        if has_run and not output.json and (log := split_off_remarks(await client.logs(job))[0]):
             render.note(log.decode(errors="replace").removesuffix("\n"))
-        for copy in right[:-1]:
-            try:
-                return await write_result(client, await client.status(copy.job), where, output, confirmed=confirmed)
-            except (errors.NotFinished, errors.BadCommitment, errors.BadSeal, errors.ResultGone) as error:
-                render.note_field(
-                    "note", render.printable(f"trying another copy than {copy.operator}'s: {error.message}")
-                )
-        return await write_result(client, await client.status(right[-1].job), where, output, confirmed=confirmed)
+        return await write_result(client, await client.status(job), where, output, confirmed=confirmed)
 
     return foreground.with_client(deliver)

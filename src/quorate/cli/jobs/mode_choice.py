@@ -152,7 +152,7 @@ def _is_job_for_each(words: Sequence[str], options: JobOptions) -> bool:
     """Return whether --each makes a job of each file. Otherwise it belongs to the run of a script's project."""
     if options.container or options.wasm:
         return True
-    return bool(words) and (options.away or options.proof == CONFIRM or not is_step(words[0], words[1:]))
+    return bool(words) and (options.away or not is_step(words[0], words[1:]))
 
 
 def _find_project_mode(words: Sequence[str], options: JobOptions, results: RunResultOptions) -> Mode | None:

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-import os
 import time
 from collections.abc import Callable, Collection, Sequence
 from functools import cache
@@ -28,7 +27,7 @@ from quorate.client.formatting.units import short
 from quorate.client.functions.part_window import Part
 from quorate.client.keys.keyring import keyring_of
 from quorate.client.results.array_elements import Element
-from quorate.client.results.large_files import LargeContent, list_contents
+from quorate.client.results.large_files import verify_large_files
 from quorate.client.results.remarks import Remark
 from quorate.client.results.result import Result
 from quorate.client.user_text.user_warnings import describe_refutation
@@ -134,14 +133,6 @@ def _note_first_failure_s(job: str) -> float:
     return time.monotonic()
 
 
-def _verify_large_files(element: Element) -> None:
-    """Read the large files of a result, and raise BadCommitment unless they have the voted digests."""
-    with open(os.devnull, "wb") as nowhere:
-        for content in list_contents(element.files).values():
-            if isinstance(content, LargeContent):
-                content.write_into(nowhere)
-
-
 def _hold_state(compute: Quorate, view: JobView, name: str, element: Element, *, is_copy: bool) -> DataSet:
     """Return the large files of a segment's result as the data set `name`. Raises UndeliveredResultError."""
     try:
@@ -149,7 +140,7 @@ def _hold_state(compute: Quorate, view: JobView, name: str, element: Element, *,
         # No `next` tag covers the chunks of the last segment, so a minority could have spoiled them. The tag of a copy
         # is one provider's word.
         if element.ok or is_copy:
-            _verify_large_files(element)
+            verify_large_files(element.files)
     except (errors.NotFinished, errors.BadCommitment, errors.ResultGone) as error:
         if is_copy:
             raise UndeliveredResultError(error.message) from None

@@ -28,6 +28,7 @@ from quorate.client.each.run_window import LACKING_FILES
 from quorate.client.each.run_work import OpenedRuns, RunEndings, RunWork, StartedRuns, UndeliveredResultError
 from quorate.client.functions.part_window import Part
 from quorate.client.results.array_elements import Element
+from quorate.client.results.large_files import verify_large_files
 from quorate.client.results.result import Result
 from quorate.verify.confirmation.state import Claim
 from quorate.verify.patient_odds import count_two_thirds
@@ -182,8 +183,7 @@ class ConfirmedRuns:
         # After a kill, a chain must get the same copy again. Otherwise prefer the operators that are online.
         claims.sort(key=lambda claim: (claim.job != run.job, claim.operator not in self._confirmer.ready))
         if is_saved or any(self._accept(name, claim) for claim in claims):
-            with contextlib.suppress(errors.UnknownJob):  # the node removes the oldest jobs first
-                self._work.keep_receipts(self._compute, [claim.job for claim in self._state.runs[name].claims])
+            self._close_copies(name)
             self._failed_downloads.pop(name, None)
             del self._unsaved[name]
         elif not self._store.has_draft(name):  # an earlier command has confirmed it, and the node has lost the result
@@ -223,7 +223,7 @@ class ConfirmedRuns:
         self._endings.record_end(started, {})
         self._runs[place] = self._batch.list_runs(limit=1, start=place)[0]
         if work.builds_on_results:
-            self._release_copies(name, claim)
+            self._store.remove_draft(name)
         if again:
             self._waiting.appendleft(self._places.pop(name))
         return True
@@ -233,11 +233,13 @@ class ConfirmedRuns:
         self._work.explain_failure(started, error)
         self._work.results.save(started.part.places[0], Element(0, "failed", 1, b"", {}), error, started.job, 0)
 
-    def _release_copies(self, name: str, used: Claim) -> None:
-        self._store.remove_draft(name)
-        for claim in self._state.runs[name].claims:
-            if claim.has_output and claim.job != used.job:
-                with contextlib.suppress(errors.UserError):
+    def _close_copies(self, name: str) -> None:
+        """Keep the receipts of a saved run, and free the space that the large files of its unused copies take."""
+        claims = self._state.runs[name].claims
+        with contextlib.suppress(errors.UnknownJob, errors.ResultGone):  # the node removes the oldest jobs first
+            self._work.keep_receipts(self._compute, [claim.job for claim in claims])
+            for claim in claims:
+                if claim.has_large_files and claim.job != self._used[name]:
                     self._compute.remove_large_files(claim.job)
 
     def _record_progress(self, **changes: object) -> None:
@@ -301,10 +303,11 @@ class _SingleDraft:
 
 
 class SingleWork(RunWork):
-    """A single job. The command that delivers its result checks that it has lacked nothing, and downloads its files."""
+    """A single job. The command that delivers its result checks that it has lacked nothing, and saves its files."""
 
     def __init__(self, batch: Batch) -> None:
         super().__init__(_SingleDraft(batch), RunEndings())
 
     def read(self, compute: Quorate, started: StartedRuns, result: Result) -> OpenedRuns:
+        verify_large_files(result.files())  # the node keeps them from now on
         return OpenedRuns(result, result.elements(), compute.element_logs(started.job))

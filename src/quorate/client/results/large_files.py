@@ -247,3 +247,11 @@ def write_checked(file: LargeFile, parts: Iterable[bytes | memoryview], target: 
 
 def _mismatch_error(file: LargeFile) -> BadCommitment:
     return BadCommitment(f"{file.path} does not match the digest that the result specifies", field="result")
+
+
+def verify_large_files(files: Mapping[str, bytes]) -> None:
+    """Read the large files of a result, and raise BadCommitment unless they have the voted digests."""
+    with open(os.devnull, "wb") as nowhere:
+        for content in list_contents(files).values():
+            if isinstance(content, LargeContent):
+                content.write_into(nowhere)

@@ -62,6 +62,7 @@ class Claim(msgspec.Struct, frozen=True):
     fuel: int = 0
     has_output: bool = True
     drawn_after: int = 0
+    has_large_files: bool = False
 
 
 class Request(msgspec.Struct, frozen=True):

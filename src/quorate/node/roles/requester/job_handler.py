@@ -441,8 +441,8 @@ class JobHandler:
     async def _fetch_large_files(self, job: JobId) -> LargeResults:
         self.result(job)
         large_results = self._requester.large_results
-        if not large_results.knows(job):  # The job may have ended under a release that did not fetch large files.
-            await in_turn(self._node.put, partial(large_results.note_state, self.state(job)))
+        if not large_results.knows(job):  # It is a copy, or has ended under a release that did not fetch large files.
+            await in_turn(self._node.put, partial(large_results.start_download, self.state(job)))
         return large_results
 
     def outputs(self, job: JobId) -> tuple[Digest, ...]:

@@ -1,7 +1,8 @@
 """Downloads the large files of accepted results and serves their sealed chunks to the user (docs/adr/jobs.md).
 
 The node cannot decrypt a result, so it requests the chunk list from the agreeing members and uses the most common one.
-A download is saved together with the end of its job, resumes after a restart, and needs no client. The members keep
+A download is saved together with the end of its job, resumes after a restart, and needs no client. Only
+that of a confirmation's copy waits for a request. The members keep
 their copies until this node has all chunks of a list that a majority has confirmed, or for a week.
 """
 
@@ -22,6 +23,7 @@ from quorate.errors import DiskFull, InvalidField, NotFinished, QuorateError, Re
 from quorate.jobs.large_files import allows_large_results
 from quorate.jobs.requester.state import JobState
 from quorate.jobs.requester.statements import collect_reveals
+from quorate.model.job_listing import COPY_MARK
 from quorate.model.job_parts.dataset import SEALED_CHUNK_BYTES, ChunkList
 from quorate.model.responses.views import ResultData
 from quorate.model.runs.large_files import INLINE_TOTAL_BYTES_MAX
@@ -134,6 +136,10 @@ class LargeResults:
 
     def note_state(self, state: JobState, turn: Turn) -> None:
         """Start the download in the turn that saves the job's end, so that a crash cannot separate the two."""
+        if not (state.name.endswith(COPY_MARK) and state.value.core.demands.operators):
+            self.start_download(state, turn)
+
+    def start_download(self, state: JobState, turn: Turn) -> None:
         job = state.job_id
         if not state.accepted or not state.agreement or self.knows(job):
             return
