@@ -142,7 +142,7 @@ def test_a_failure_is_confirmed_and_retried_and_unchecked_steps_share_the_budget
     assert "none of the quoted operators" not in printed
     assert "rule last: unchecked, because an input is; confirmed by" in printed
     jobs = flow.list_jobs()
-    assert sorted(view.name for view in jobs) == [*["broken"] * 4, "first", "last", "last"]
+    assert sorted(view.name.split()[0] for view in jobs) == [*["broken"] * 4, "first", "last", "last"]
     assert read_cost_micro(printed) == pytest.approx(sum(view.paid_micro for view in jobs), abs=100)
     for view in jobs:
         others = [one for one in jobs if one.submitted_ms <= view.submitted_ms < one.ended_ms]
@@ -177,7 +177,7 @@ def test_a_large_file_is_passed_on_from_the_first_copy_whose_chunks_are_true(net
     (net.home / false_files_provider.FALSE_CHUNKS).write_text("2")
     printed = flow.run(*CONFIRM, "--quorate-replication", "2")
     assert printed.count("has not delivered the files of rule make") == 2
-    assert sorted(view.name for view in flow.list_jobs()) == ["make"] * 3 + ["size"] * 2
+    assert sorted(view.name.split()[0] for view in flow.list_jobs()) == ["make"] * 3 + ["size"] * 2
     assert flow.read("size") == "70000000\n" + "\0" * 5
     assert "rule size does not see the dates" in printed
     assert net.client().list_data() == earlier  # an upload would have left an automatic data set
