@@ -1,26 +1,38 @@
-"""No strategy earns more than honesty under the default vote. `bench/tournament.py` has the figures."""
+"""No strategy earns more than honesty under the default vote, and the proof `confirm` removes those that do.
+
+`bench/tournament.py` and `bench/tournament_confirm.py` have the figures.
+"""
 
 from __future__ import annotations
+
+from statistics import mean
 
 import pytest
 from tests.support.long_mode import FRESH, LARGE
 from tests.world.attacks.tournament import (
     CANCELLER,
+    COLLUDER,
+    CONFIRM_CHEATS,
     CRASHER,
+    DOUBLER,
     FLOODER,
+    FUEL_LIMIT,
     HONEST,
     IDLER,
     LIAR,
     NINE_TIMES,
+    PADDER,
     PRICES,
     STRATEGIES,
     TURNS,
+    play_confirmed,
     play_four,
     play_refuted_lie,
     play_sixteen,
 )
 from tests.world.simulation.genesis import BOND_MICRO
 
+from quorate.market.pricing import price_at_most
 from quorate.verify.methods.spot import Spot
 
 pytestmark = pytest.mark.slow
@@ -54,3 +66,22 @@ def test_a_refuted_lie_costs_more_than_the_lies_that_spot_checks_miss_are_paid()
     pay, loss = play_refuted_lie()
     assert loss > Spot.one_in * pay
     assert play_refuted_lie(protocol=12) == (pay, BOND_MICRO)
+
+
+@pytest.mark.parametrize("strategy", [IDLER, DOUBLER, PADDER])
+def test_a_confirmed_batch_removes_those_that_take_too_much_after_a_few_jobs(strategy: str) -> None:
+    """An honest operator runs ten of these copies. A cheat runs one or two, and one in each dispute before its own."""
+    found = play_confirmed(strategy, 60)
+    assert (found.finished, found.wrong, found.removed) == (60, 0, [strategy] * CONFIRM_CHEATS)
+    assert mean(found.standings.earnings[strategy]) <= (1 + CONFIRM_CHEATS) * price_at_most(PRICES, FUEL_LIMIT)
+
+
+def test_a_confirmed_batch_removes_only_colluders() -> None:
+    found = play_confirmed(COLLUDER, 100)
+    assert (found.finished, set(found.removed)) == (100, {COLLUDER})
+
+
+def test_a_confirmed_batch_hardly_ever_draws_a_dear_operator() -> None:
+    found = play_confirmed(NINE_TIMES, 60)
+    assert (found.finished, found.removed) == (60, [])
+    assert found.standings.compare_profit(NINE_TIMES) < 1

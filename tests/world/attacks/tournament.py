@@ -18,10 +18,12 @@ from dataclasses import dataclass, field
 from math import sqrt
 from random import Random
 from statistics import mean, stdev
+from typing import NamedTuple
 from unittest.mock import patch
 
 from msgspec.structs import replace
 from tests.world.attacks import liars
+from tests.world.market.confirmed_feeder import Feeder
 from tests.world.simulation.crowd import play_crowd
 from tests.world.simulation.guests import PROGRAM, Guests, output
 from tests.world.simulation.town import Town
@@ -44,6 +46,7 @@ from quorate.model.runs.trap import RunStatus
 from quorate.model.units import KIB
 from quorate.node.deployment.new_network import STAKE_MICRO
 from quorate.node.loop.loop_turn import Turn
+from quorate.verify.confirmation.state import BATCH_COPIES
 
 HONEST = "honest"
 TWICE = "asks twice the median"
@@ -52,6 +55,11 @@ IDLER = "idles and reports a timeout"
 LIAR = "lies on one job in ten"
 FLOODER = "floods the ledger"
 STRATEGIES = (TWICE, NINE_TIMES, IDLER, LIAR, FLOODER)
+COLLUDER = "shares a lie on one job in ten"
+DOUBLER = "bills twice its fuel"
+PADDER = "bills the whole fuel limit"
+CONFIRM_STRATEGIES = (TWICE, NINE_TIMES, IDLER, COLLUDER, DOUBLER, PADDER)
+CONFIRM_OPERATORS, CONFIRM_CHEATS = 12, 3
 PRICE_FACTORS = {TWICE: 2, NINE_TIMES: 9}
 CRASHER = "crashes at the end"
 CANCELLER = "cancels just before the end"
@@ -85,19 +93,23 @@ class Flooder(liars.Hasty, liars.Hoarder):
             super()._send(key, effect, turn)
 
 
-KINDS = dict.fromkeys(STRATEGIES, liars.Liar) | {FLOODER: Flooder}
+KINDS = dict.fromkeys(STRATEGIES + CONFIRM_STRATEGIES, liars.Liar) | {FLOODER: Flooder}
 
 
 @dataclass
 class Work:
-    """The fuel that guests have really used: that of each provider, and that of all members of each job."""
+    """The fuel that guests have really used: that of each provider, and that of all members of each job.
 
+    Everybody runs the first `honest_jobs` honestly.
+    """
+
+    honest_jobs: int = 0
     by_provider: Counter[str] = field(default_factory=Counter)
     by_job: Counter[int] = field(default_factory=Counter)
 
 
 class WorkingGuests(Guests):
-    """An engine whose runs take `WORK_MS`, and are recorded in `work`. It idles or lies if that is its strategy."""
+    """An engine whose runs take `WORK_MS`, and are recorded in `work`. It cheats if that is its strategy."""
 
     def __init__(self, town: Town, name: str, dice: Random, work: Work) -> None:
         super().__init__(name, town.weather, dice)
@@ -110,29 +122,37 @@ class WorkingGuests(Guests):
         if task_id not in self._began:
             return None
         run_ms = self._measure_run_ms(task_id)
-        return Glimpse(run_ms, fuel=FUEL_LIMIT if self._strategy == IDLER else run_ms * FUEL_PER_CPU_MS)
+        is_idle = self._choose_strategy(self._began[task_id][1]) == IDLER
+        return Glimpse(run_ms, fuel=FUEL_LIMIT if is_idle else run_ms * FUEL_PER_CPU_MS)
+
+    def _choose_strategy(self, given: bytes) -> str:
+        return self._strategy if _read_number(given) >= self._work.honest_jobs else HONEST
 
     def _measure_run_ms(self, task_id: bytes) -> int:
         return round(1000 * (asyncio.get_running_loop().time() - self._began[task_id][0]))
 
     def _takes_ms(self, task: Task) -> int:
-        return task.limits.run_ms + 1 if self._strategy == IDLER else WORK_MS
+        return task.limits.run_ms + 1 if self._choose_strategy(task.stdin) == IDLER else WORK_MS
 
     async def _in_slot(self, task: Task, stopped: asyncio.Event) -> Execution:
         self._runs += 1
-        is_lie = self._strategy == LIAR and self._runs % 10 == 0
+        number, strategy = _read_number(task.stdin), self._choose_strategy(task.stdin)
+        is_lie = (strategy == LIAR and self._runs % 10 == 0) or (strategy == COLLUDER and number % 10 == 0)
         ended = await super()._in_slot(task, stopped)
-        if self._strategy == IDLER:
+        if strategy == IDLER:
             return ended
         fuel = self._measure_run_ms(task.id) * FUEL_PER_CPU_MS
         if is_lie:  # It waits as long as the work would take, and claims the same fuel.
-            return replace(ended, output=self.name.encode(), fuel_used=fuel)
-        number = int(task.stdin.split()[1])
+            return replace(ended, output=b"wrong" if strategy == COLLUDER else self.name.encode(), fuel_used=fuel)
         self._work.by_provider[self.name] += fuel
         self._work.by_job[number] += fuel
         if ended.status == RunStatus.DIVISION_BY_ZERO and not self._bills_crashes_by_use:
             fuel = task.limits.fuel
-        return replace(ended, fuel_used=fuel)
+        return replace(ended, fuel_used={DOUBLER: 2 * fuel, PADDER: task.limits.fuel}.get(strategy, fuel))
+
+
+def _read_number(given: bytes) -> int:
+    return int(given.split()[1])
 
 
 @dataclass(frozen=True)
@@ -168,6 +188,47 @@ def play_sixteen(jobs: int, proof: Proof = QUORUM, *, seed: int = 1, protocol: i
 def play_four(strategy: str, jobs: int, *, seed: int = 1, protocol: int = NEWEST) -> Standings:
     """Play one operator against three honest ones. The default vote takes all four, and leaves nobody for a jury."""
     return _play_jobs({strategy: 1}, 4, jobs, QUORUM, seed, protocol)
+
+
+class ConfirmedBatch(NamedTuple):
+    """`paid_micro` is what the requester has spent, and `removed` has the strategy of each operator that had to go."""
+
+    standings: Standings
+    paid_micro: int
+    finished: int
+    wrong: int
+    removed: list[str]
+
+
+def play_confirmed(
+    strategy: str, runs: int, *, honest_runs: int = 0, seed: int = 1, protocol: int = NEWEST
+) -> ConfirmedBatch:
+    """Play three operators against nine honest ones in one batch with the proof `confirm`.
+
+    Each strategy has its own batch, because a batch stops once it has lost a third of its operators. The cheats first
+    earn trust in `honest_runs`, so that they hold as many jobs as possible when they begin.
+    """
+    work = Work(honest_runs)
+    before: dict[str, int] = {}
+    drafts = [_build_draft(HONEST, number, TRUST) for number in range(runs)]
+    feeder = Feeder(lambda run, _: drafts[run], runs, BATCH_COPIES)
+
+    async def story(world: World) -> None:
+        before.update({name: _read_wealth(world, name) for name in (*world.town.providers, *world.town.customers)})
+        await feeder.prepare(world.customers[0])
+        await feeder.feed(world.town.dice("kills"))
+
+    members = {} if strategy == HONEST else {strategy: CONFIRM_CHEATS}
+    world = _play_world(story, members, CONFIRM_OPERATORS, work, seed, protocol)
+    requester, standing = world.town.customers[0], feeder.state.standing
+    ways = {f"operator-{number}": world.town.ways.get(name, HONEST) for number, name in enumerate(world.town.providers)}
+    return ConfirmedBatch(
+        standings=Standings(*_count_gains(world, before, work), unit_prices={}, forced_jobs=0),
+        paid_micro=before[requester] - _read_wealth(world, requester),
+        finished=len(feeder.outputs),
+        wrong=sum(result != output(drafts[run].input) for run, result in feeder.outputs.items()),
+        removed=[ways[name] for name in (*standing.outvoted, *standing.dropped)],
+    )
 
 
 def play_refuted_lie(*, seed: int = 1, protocol: int = NEWEST) -> tuple[int, int]:
@@ -207,6 +268,18 @@ def _play_jobs(
 
     # The world checks at each block that the ledger makes and loses no money.
     world = _play_world(story, members, operators, work, seed, protocol)
+    unit_prices = {}
+    for requester, name in zip(REQUESTERS, world.town.customers, strict=True):
+        fuel = sum(used for number, used in work.by_job.items() if TURNS[number % len(TURNS)] == requester)
+        unit_prices[requester] = (before[name] - _read_wealth(world, name)) * MEGA_FUEL / max(1, fuel)
+    forced_jobs = sum(settled.cause == "force" for settled in world.money.settlements.values())
+    return Standings(*_count_gains(world, before, work), unit_prices, forced_jobs)
+
+
+def _count_gains(
+    world: World, before: Mapping[str, int], work: Work
+) -> tuple[dict[str, list[int]], dict[str, list[int]]]:
+    """Return the earnings and the profits of the operators of each strategy."""
     earnings: dict[str, list[int]] = {}
     profits: dict[str, list[int]] = {}
     for name in world.town.providers:
@@ -214,12 +287,7 @@ def _play_jobs(
         earned = _read_wealth(world, name) - before[name]
         earnings.setdefault(strategy, []).append(earned)
         profits.setdefault(strategy, []).append(earned - work.by_provider[name] * COST_PER_MEGA_FUEL_MICRO // MEGA_FUEL)
-    unit_prices = {}
-    for requester, name in zip(REQUESTERS, world.town.customers, strict=True):
-        fuel = sum(used for number, used in work.by_job.items() if TURNS[number % len(TURNS)] == requester)
-        unit_prices[requester] = (before[name] - _read_wealth(world, name)) * MEGA_FUEL / max(1, fuel)
-    forced_jobs = sum(settled.cause == "force" for settled in world.money.settlements.values())
-    return Standings(earnings, profits, unit_prices, forced_jobs)
+    return earnings, profits
 
 
 def _play_world(
