@@ -137,8 +137,6 @@ class ConfirmingRunner(runner.Runner):
         while True:
             copies = self._await_release(key)
             untried = [claim for claim in copies.agreeing if claim.job not in tried]
-            if fault and not untried:  # no operator is left to ask
-                raise fault
             for claim in (*copies.agreeing, *copies.others):
                 with contextlib.suppress(errors.NotFinished, errors.ResultGone, errors.UnknownJob):
                     results.save_receipt(self.compute, step, claim.job)
@@ -161,7 +159,8 @@ class ConfirmingRunner(runner.Runner):
             if not self._store.has_draft(key):  # an earlier run has saved the files, and was killed just then
                 self.jobs.remove(step.name)
                 return self.confirm(step, save)
-            self._in_turn(lambda: self._confirmer.state.ask_one_more(key))
+            if not self._in_turn(lambda: self._confirmer.state.ask_one_more(key)) and fault:
+                raise fault
 
     def _find_earlier_run(self, step: Step, digest: str) -> str:
         record = self.jobs.get(step.name)

@@ -18,7 +18,7 @@ from snakemake_interface_executor_plugins.settings import SharedFSUsage
 
 import quorate
 from quorate import errors
-from quorate.verify.confirmation.state import BATCH_COPIES, CONFIRM, COPIES_MAX
+from quorate.verify.confirmation.state import CONFIRM, COPIES_MAX, COPIES_MIN
 from snakemake_executor_plugin_quorate import results
 from snakemake_executor_plugin_quorate.commands import read_script
 from snakemake_executor_plugin_quorate.confirming_runner import ConfirmingRunner, Copies, describe_offer
@@ -101,8 +101,8 @@ class Executor(AbstractExecutor):
             raise WorkflowError("--quorate-budget is not above zero; fix: pass an amount of credits, such as 50")
         if settings.replication is not None and settings.proof != CONFIRM:
             raise WorkflowError("--quorate-replication counts confirmed copies; fix: add --quorate-proof confirm")
-        if settings.replication is not None and not BATCH_COPIES <= settings.replication <= COPIES_MAX:
-            raise WorkflowError(f"--quorate-replication is out of range; fix: pass {BATCH_COPIES} to {COPIES_MAX}")
+        if settings.replication is not None and not COPIES_MIN <= settings.replication <= COPIES_MAX:
+            raise WorkflowError(f"--quorate-replication is out of range; fix: pass {COPIES_MIN} to {COPIES_MAX}")
         if settings.accept_smaller_pool and settings.proof == CONFIRM:
             raise WorkflowError("a confirmation keeps its operators; fix: omit --quorate-accept-smaller-pool")
         for name in sorted({*settings.local, *settings.unchecked} - {rule.name for rule in self.workflow.rules}):

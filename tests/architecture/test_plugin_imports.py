@@ -29,6 +29,25 @@ INTERNAL_NAMES = {
     "quorate.verify.patient_odds.REDRAWS_MAX",
 }
 """The plugin ships with Quorate, and shares its reader of remarks, and a batch's odds and its rule for a thin pool."""
+CONFIRMATION_NAMES = {
+    f"quorate.{module}.{name}"
+    for module, names in {
+        "client.batches.batch_process": "try_lock",
+        "client.batches.confirm_progress": "ConfirmProgress explain_stop list_outvoted",
+        "client.batches.confirm_terms": "ConfirmOdds build_pool describe_disputes share_budget",
+        "client.batches.confirmer": "Confirmer UNREADABLE explain_claim",
+        "client.batches.copy_store": "CopyStore",
+        "client.batches.records": "Batch",
+        "client.batches.terms": "compute_most_micro",
+        "client.client": "COLLUDERS_PER_MILLE",
+        "files.private": "make_private_folder",
+        "verify.confirmation.state": "CONFIRM COPIES_MAX COPIES_MIN SEQUENCE_COPIES Claim Pool",
+        "verify.patient_odds": "count_two_thirds",
+    }.items()
+    for name in names.split()
+}
+CONFIRMATION_METHODS = {"hold_inputs"}
+"""It also drives the confirmation of batches, because a copy of those rules would need its own proof."""
 
 
 def test_it_imports_only_public_names() -> None:
@@ -41,7 +60,9 @@ def test_it_imports_only_public_names() -> None:
         f"{node.module}.{one.name}" for node in NODES if isinstance(node, ast.ImportFrom) for one in node.names
     }
     assert "quorate" in imported
-    assert {name for name in imported if name.split(".")[0] == "quorate"} <= public | INTERNAL_NAMES
+    assert {
+        name for name in imported if name.split(".")[0] == "quorate"
+    } <= public | INTERNAL_NAMES | CONFIRMATION_NAMES
 
 
 def test_it_uses_no_internal_attribute() -> None:
@@ -50,7 +71,7 @@ def test_it_uses_no_internal_attribute() -> None:
     assert ("compute", "submit") in used
     assert {name for owner, name in used if owner == "quorate"} <= set(quorate.__all__)
     for owner, name in used:
-        if owner in CLASSES:
+        if owner in CLASSES and name not in CONFIRMATION_METHODS:
             assert name != "api"
             assert not name.startswith("_")
             assert "For internal use" not in (inspect.getdoc(getattr(CLASSES[owner], name, None)) or ""), name

@@ -196,7 +196,7 @@ class Draft:
         scratch_bytes: The size that the run's files may have on a provider's disk, which `Client.fit` chooses. With 0,
             they count as memory.
         segment: The job's number in a chain of checkpoints, counted from 1, or 0 if it is not part of one.
-        copies: With the proof `confirm`, how many operators must give the same result in turn, and otherwise 0. Only a
+        copies: With the proof `confirm`, how many operators must give the same result, and otherwise 0. Only a
             batch can run such a draft.
     """
 

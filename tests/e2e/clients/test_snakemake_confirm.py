@@ -77,7 +77,7 @@ def test_a_workflow_with_a_liar_equals_its_plain_run(net: Network, flow: Workflo
     for name in ("0.part", "1.part", "2.part", "joined.txt"):
         assert flow.read(name) == (plain / name).read_text()
     assert re.search(r"operator-\d gave \d wrong results? and was left out", printed)
-    for announced in ("3 operators run each job in turn", "if 1 of the 3 operators collude"):
+    for announced in ("3 operators run each job", "if 1 of the 3 operators lies"):
         assert printed.index(announced) < printed.index("Execute ")
     jobs = flow.list_jobs()
     assert read_cost_micro(printed) == pytest.approx(sum(view.paid_micro for view in jobs), abs=100)

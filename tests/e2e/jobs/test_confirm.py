@@ -166,7 +166,7 @@ def test_a_lucky_lie_is_provisional_and_is_corrected_and_named_when_a_liar_is_ex
     status = typed("status").out
     assert "14 confirmed; " in status
     assert "operator-1 gave" in status
-    assert "corrected, so read again: seed" in status
+    assert "a wrong result was replaced for seed" in status
     result = json.loads(typed("result --json").out)
     assert wrong <= {run["file"] for run in result["elements"] if run["corrected"]}
     assert {one["operator"] for one in result["confirmation"]["outvoted"]} == {"operator-1", "operator-2"}
@@ -263,8 +263,8 @@ print(square(9), square.map(range(4)))
     set_way(network, "false_failure", 1)
     done = subprocess.run([sys.executable, "mapped.py"], capture_output=True, text=True, stdin=subprocess.DEVNULL)
     assert done.stdout == "81 [0, 1, 4, 9]\n", done.stderr
-    assert "3 operators run each job in turn" in done.stderr
-    assert "2 operators run each job in turn" in done.stderr
+    assert "3 operators run each job" in done.stderr
+    assert "2 operators run each job" in done.stderr
     assert len(list(Path("receipts").iterdir())) >= 3 + 2 * 4
 
 

@@ -87,6 +87,26 @@ def test_a_confirmer_is_drawn_by_weight_whoever_is_online_and_the_secret_decides
     assert drawn == draw(b"one") != draw(b"two")
 
 
+def test_a_run_that_is_added_again_gets_new_draws():
+    state = begin()
+    drawn = set()
+    for _ in range(20):
+        run_first(state, "run", "a")
+        drawn.update(state.runs["run"].asked)
+        state.remove("run")
+    assert len(drawn) > 3
+
+
+def test_a_further_copy_is_asked_for_until_nobody_is_left():
+    state = begin(3, "abcd")
+    run_first(state, "run", "a")
+    play(state, ready="abcd")
+    assert state.ask_one_more("run")
+    assert play(state, ready="abcd") == 1
+    assert not state.ask_one_more("run")
+    assert len(state.find_result("run")) == 4
+
+
 def test_a_drawn_operator_keeps_its_place_over_a_weekend_a_lost_job_and_a_restart():
     state = begin()
     run_first(state, "run", "a")

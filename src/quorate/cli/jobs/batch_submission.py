@@ -22,7 +22,13 @@ from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.options.job_options import JobOptions
 from quorate.cli.options.option_checks import list_typed
 from quorate.cli.terminal import foreground, render
-from quorate.client.batches.confirm_terms import ConfirmOdds, ConfirmTerms, describe_disputes, share_budget
+from quorate.client.batches.confirm_terms import (
+    ConfirmOdds,
+    ConfirmTerms,
+    describe_bound,
+    describe_disputes,
+    share_budget,
+)
 from quorate.client.batches.copy_store import CopyStore
 from quorate.client.batches.quoted_odds import (
     SEGMENTS_ADD_UP,
@@ -61,7 +67,6 @@ from quorate.market.amount_formatting import in_credits
 from quorate.model.responses.views import Risk
 from quorate.model.runs.step_array import ELEMENTS_FOLDER
 from quorate.model.units import MicroCredits
-from quorate.verify.confirmation.state import Pool
 from quorate.verify.methods import OWN
 
 LOW_BALANCE = "your balance is below the highest price of one run, so one job runs at a time, with less fuel"
@@ -152,7 +157,7 @@ class _EachRequest(BatchRequest):
         return [fresh if fresh.digest in self._emptied else run for fresh, run in zip(runs, planned, strict=True)]
 
     def store(self, batch: Batch, runs: Sequence[BatchRun]) -> BatchOrder:
-        confirm = find_confirm_terms(self._fitted, batch)
+        confirm = find_confirm_terms(self._fitted, batch, is_forced=self.is_forced)
         if not self._output.json:
             announce(self._fitted, len(runs), confirm)
         if self._are_chains:
@@ -215,12 +220,12 @@ def build_order(
     )
 
 
-def find_confirm_terms(fitted: Fitted, batch: Batch | None = None) -> ConfirmTerms | None:
+def find_confirm_terms(fitted: Fitted, batch: Batch | None = None, *, is_forced: bool = False) -> ConfirmTerms | None:
     """Return the terms for a first job that has copies, or else None. Raises CohortTooLarge."""
     if not fitted.draft.copies:
         return None
     with connect() as compute:
-        return choose_confirm_terms(compute, fitted, batch)
+        return choose_confirm_terms(compute, fitted, batch, is_forced=is_forced)
 
 
 def describe_started(launch: Launch, what: str) -> Submitted:
@@ -257,7 +262,9 @@ def announce(fitted: Fitted, runs: int, confirm: ConfirmTerms | None) -> None:
     risk = None if confirm else fitted.quote.risk
     if confirm:
         render.note_field("copies", describe_disputes(confirm.pool))
-        render.note_field("odds", _describe_bound(confirm.pool, COLLUDERS_PER_MILLE, runs, usual))
+        render.note_field(
+            "odds", describe_bound(confirm.pool, COLLUDERS_PER_MILLE, runs, are_chains=bool(usual.segment))
+        )
     if risk and (line := _describe_odds(risk, runs, are_chains=bool(usual.segment))):
         render.note_field("odds", line)
     if advice := describe_safer_vote(risk):
@@ -270,13 +277,6 @@ def announce(fitted: Fitted, runs: int, confirm: ConfirmTerms | None) -> None:
 
 def _describe_odds(risk: Risk, runs: int, *, are_chains: bool) -> str:
     return describe_chain_odds(risk) if are_chains else describe_batch_odds(risk, runs)
-
-
-def _describe_bound(pool: Pool, colluders_per_mille: int, runs: int, first: Draft) -> str:
-    odds = ConfirmOdds.of(pool, colluders_per_mille, runs)
-    if first.segment:
-        return odds.describe(None, "any segment, however many there are,")
-    return odds.describe(runs) if runs > 1 else odds.describe(None, "the result")
 
 
 def _draft_largest(drafts: FileDrafts) -> Draft:
@@ -394,7 +394,7 @@ def quote_runs(first: Draft, count: int, options: JobOptions, share: int, output
     if advice := describe_safer_vote(risk):
         render.say_field("safer", advice)
     if confirm:
-        render.say_field("odds", _describe_bound(confirm.pool, share, count, first))
+        render.say_field("odds", describe_bound(confirm.pool, share, count, are_chains=are_chains))
     elif are_chains:
         render.say_field("chain", SEGMENTS_ADD_UP)
     if not confirm:

@@ -257,7 +257,7 @@ class _ChainRequest(BatchRequest):
         command = self._command
         asked = batch_submission.draft_first_job(command.draft, command.options, self.earlier)
         fitted = batch_submission.fit_first_job(asked, COLLUDERS_PER_MILLE)
-        confirm = batch_submission.find_confirm_terms(fitted, batch)
+        confirm = batch_submission.find_confirm_terms(fitted, batch, is_forced=self.is_forced)
         if not command.output.json:
             batch_submission.announce(fitted, 1, confirm)
         chain = Chain(batch, self.run.digest)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import os
 import secrets
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
@@ -17,6 +18,7 @@ from quorate.cli.jobs.result_output import Confirmed, Destination, ended, write_
 from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.options.job_options import JobOptions
 from quorate.cli.terminal import foreground, render
+from quorate.cli.terminal.transfer_display import TransferDisplay
 from quorate.client.batches.confirmer import Confirmer
 from quorate.client.batches.copy_store import CopyStore
 from quorate.client.batches.records import Batch, BatchOrder, BatchRun
@@ -36,9 +38,11 @@ if TYPE_CHECKING:
 class _JobRequest(BatchRequest):
     """Like any single job, it is new for each command."""
 
-    def __init__(self, draft: Draft, words: Sequence[str], options: JobOptions, output: OutputOptions) -> None:
+    def __init__(self, draft: Draft, options: JobOptions, output: OutputOptions) -> None:
         self.digest = secrets.token_hex(32)
-        self._words = words
+        request = draft.request
+        assert request is not None
+        self._words = [*([] if options.container else [os.fspath(request.program)]), *request.arguments]
         self._options = options
         self._output = output
         self._fitted = batch_submission.fit_first_job(draft, COLLUDERS_PER_MILLE)
@@ -57,22 +61,23 @@ class _JobRequest(BatchRequest):
         order = batch_submission.build_order(self.digest, self._words, self._options, self._fitted, self._confirm)
         store = CopyStore(batch)
         store.begin(self._confirm.pool)
-        with connect() as compute:
-            Confirmer(compute, store, None).add(SINGLE_RUN, self._fitted.draft, order.run_most_micro)
+        with connect() as compute, TransferDisplay(json=self._output.json) as display:
+            compute.report_uploads(display)
+            confirmer = Confirmer(compute, store, None)
+            confirmer.add(SINGLE_RUN, confirmer.hold_inputs(self._fitted.draft), order.run_most_micro)
         return order
 
     def report_start(self, batch: Batch, runs: Sequence[BatchRun]) -> None:
         foreground.on_interruption(f"interrupted; batch {batch.id} goes on, and quorate cancel {batch.id} stops it")
 
 
-def start_confirmed(draft: Draft, words: Sequence[str], options: JobOptions, output: OutputOptions) -> Submitted:
-    launch = launch_batch(_JobRequest(draft, words, options, output))
+def start_confirmed(draft: Draft, options: JobOptions, output: OutputOptions) -> Submitted:
+    launch = launch_batch(_JobRequest(draft, options, output))
     return batch_submission.describe_started(launch, f"batch {launch.batch.id}: 1 run")
 
 
 def run_confirmed(
     draft: Draft,
-    words: Sequence[str],
     options: JobOptions,
     where: Destination,
     output: OutputOptions,
@@ -81,7 +86,7 @@ def run_confirmed(
     """Start the job, wait until it is confirmed, and deliver its result. Raises RunAgain."""
     # The draft of a repeated attempt has only the rest of the budget.
     options = dataclasses.replace(options, budget=options.budget and draft.budget_micro)
-    submitted = start_confirmed(draft, words, options, output)
+    submitted = start_confirmed(draft, options, output)
     if not output.json:
         render.note_field(submitted.label, submitted.line)
     allowance.paid_micro.append(batch_commands.watch_batch(submitted.batch, as_notes=True).paid_micro)
@@ -105,13 +110,13 @@ def deliver_confirmed(batch: Batch, where: Destination, output: OutputOptions, *
         return ended(error, (), where, output)
     line = f"confirmed by {', '.join(copy.operator for copy in right)}; {in_credits(progress.paid_micro, rough=True)}"
     line = render.printable("; ".join([line, *progress.confirmation.list_events()]))
-    confirmed = Confirmed(line, facts, progress.paid_micro)
+    where = where._replace(confirmed=Confirmed(line, facts, progress.paid_micro))
 
     job = batch.list_runs()[0].job
 
     async def deliver(client: Client) -> int:
         if has_run and not output.json and (log := split_off_remarks(await client.logs(job))[0]):
             render.note(log.decode(errors="replace").removesuffix("\n"))
-        return await write_result(client, await client.status(job), where, output, confirmed=confirmed)
+        return await write_result(client, await client.status(job), where, output)
 
     return foreground.with_client(deliver)

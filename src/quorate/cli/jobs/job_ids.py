@@ -18,6 +18,7 @@ from quorate.api.endpoints import admission
 from quorate.cli import products
 from quorate.cli.terminal import foreground
 from quorate.errors import InvalidField, OtherVersion, UnknownJob
+from quorate.model.job_listing import COPY_MARK
 from quorate.privacy.tiers import tier_in_view
 
 if TYPE_CHECKING:
@@ -68,10 +69,10 @@ def batch_named(job: str | None) -> Batch | None:
     if job is not None:
         return find_batch(job)
     orders = {batch: batch.read_order() for batch in list_batches()}
-    chains = [batch for batch, order in orders.items() if order.checkpoint_exit_code or order.confirm]
-    if not chains:
+    wholes = [batch for batch, order in orders.items() if order.checkpoint_exit_code or order.confirm]
+    if not wholes:
         return None
-    latest = max(chains, key=lambda batch: batch.read_activity().submitted_ms)
+    latest = max(wholes, key=lambda batch: batch.read_activity().submitted_ms)
 
     async def find(client: Client) -> Batch | None:
         try:
@@ -80,8 +81,11 @@ def batch_named(job: str | None) -> Batch | None:
             return latest
         if view.submitted_ms < latest.read_activity().submitted_ms:  # its first job is not submitted yet
             return latest
-        if owner := next((one for one in chains if orders[one].confirm and one.select_jobs([view.job])), None):
-            return owner
+        if view.name.endswith(COPY_MARK):
+            from quorate.client.batches.copy_store import find_owner  # slow import
+
+            if owner := find_owner([one for one in wholes if orders[one].confirm], view.job):
+                return owner
         origin = client.origin_of(view.job)
         return find_batch(origin.chain) if origin else None
 

@@ -52,12 +52,24 @@ if TYPE_CHECKING:
     from quorate.model.responses.views import JobView
 
 
+class Confirmed(NamedTuple):
+    """How a run was confirmed, as a `line` and as `facts` for --json, and what all its copies have cost."""
+
+    line: str
+    facts: dict[str, Any]
+    paid_micro: int
+
+    def print_summary(self, saved: Sequence[SavedFile], rest: SavedUnchecked | None, *, has_failed: bool) -> None:
+        parts = (self.line, rest.describe() if rest else "", *run_summary.files_parts(saved))
+        render.note_field("result" if has_failed else "done", "; ".join(filter(None, parts)))
+
+
 class Destination(NamedTuple):
     """Where the program's files and standard output go. None means the default location.
 
     With `exit_code`, the command exits with the program's exit code. Without `saves_files`, no files are saved.
     `review` is called before a result is delivered, and rejects it by raising RunAgain or a UserError. `save` overrides
-    how the files are saved.
+    how the files are saved. If the job is one copy of a `confirmed` run, that run is reported in its place.
     """
 
     folder: Path | None = None
@@ -66,19 +78,12 @@ class Destination(NamedTuple):
     saves_files: bool = True
     review: Callable[[RunRecord, Sequence[Element]], None] = lambda record, parts: record.require_complete(None)
     save: Callable[[RunRecord, Sequence[Element]], list[SavedFile]] | None = None
+    confirmed: Confirmed | None = None
 
     def save_files(self, record: RunRecord, parts: tuple[Element, ...]) -> list[SavedFile]:
         if self.save:
             return self.save(record, parts)
         return save_files(files_of(parts), self.folder, record.right_to_replace, record.is_expected)
-
-
-class Confirmed(NamedTuple):
-    """How a run was confirmed, as a `line` and as `facts` for --json, and what all its copies have cost."""
-
-    line: str
-    facts: dict[str, Any]
-    paid_micro: int
 
 
 def destination(out: Path | None, *, older: bool = False) -> Destination:
@@ -150,12 +155,11 @@ async def write_result(
     *,
     ran: bool = False,
     live: LiveLog | None = None,
-    confirmed: Confirmed | None = None,
 ) -> int:
     """Fetch the result of a job, save its files, print its output, and return the exit code.
 
     If the program failed, its error follows its output. `ran` is true if this command ran the job. `live` may already
-    have printed a part of the output. If the job is one copy of a `confirmed` run, that is reported in its place.
+    have printed a part of the output.
     """
     found = await _fetch_result(client, view)
     if print_value := products.result_printer(found):
@@ -164,16 +168,16 @@ async def write_result(
         return 0
     if found.status == RunStatus.STOPPED:
         raise with_price(stopped(view.job), view)
-    if found.earlier:
-        view = replace(view, paid_micro=found.paid_micro)
-    if confirmed:
-        view = replace(view, paid_micro=confirmed.paid_micro)
+    if where.confirmed or found.earlier:
+        view = replace(view, paid_micro=(where.confirmed or found).paid_micro)
     parts = found.elements()
     record = RunRecord(origin := client.origin_of(view.job), parts)
     where.review(record, parts)
     logs = await _fetch_logs(client, view, found)
     error = find_run_error(view, client.genesis.caps.limits, parts, b"".join(logs), origin)
-    facts = _trust_as_data(found, view) | remarks_as_data(record.notes(), logs)
+    facts = (where.confirmed.facts if where.confirmed else _trust_as_data(found, view)) | remarks_as_data(
+        record.notes(), logs
+    )
     facts |= origin.runtime_as_data() if origin else {}
     if found.simulated and not (ran or output.json):
         render.note(tier_called(view.privacy).words.warning)
@@ -202,7 +206,7 @@ async def write_result(
         write_whole(where.stdout, plaintext, secret=True)
     if output.json:
         written = None if where.stdout is None else {"out": str(where.stdout), "bytes": len(plaintext)}
-        facts |= {"files": saved_as_data(saved)} | client.sender_facts() | (confirmed.facts if confirmed else {})
+        facts |= {"files": saved_as_data(saved)} | client.sender_facts()
         render.say_json(_result_as_data(found, view, parts, written) | facts)
         return ended(error, parts, where, output)
     if where.stdout is not None:
@@ -211,19 +215,22 @@ async def write_result(
         require_no_terminal(view.output_media if plaintext else "")
         render.say_bytes(
             live.rest("stdout", plaintext) if live else plaintext,
-            before_notes=ran or bool(saved or error or found.check_line or notes or confirmed),
+            before_notes=ran or bool(saved or error or found.check_line or notes or where.confirmed),
         )
-    if where.folder is not None and not saved and error is None:
-        render.note_field("note", "the program created no file for --out; > FILE saves its standard output")
-    for line in notes:
-        render.note_field("note", line)
-    if confirmed:
-        summary = (confirmed.line, rest.describe() if rest else "", *run_summary.files_parts(saved))
-        render.note_field("result" if error else "done", "; ".join(filter(None, summary)))
+    _print_notes(notes, lacks_files=where.folder is not None and not saved and error is None)
+    if where.confirmed:
+        where.confirmed.print_summary(saved, rest, has_failed=error is not None)
     else:
         _print_summary(found, view, saved, rest, ran=ran, has_failed=error is not None)
     _note_call(client, view, parts)
     return ended(error, parts, where, output)
+
+
+def _print_notes(notes: Sequence[str], *, lacks_files: bool) -> None:
+    if lacks_files:
+        render.note_field("note", "the program created no file for --out; > FILE saves its standard output")
+    for line in notes:
+        render.note_field("note", line)
 
 
 def _print_summary(

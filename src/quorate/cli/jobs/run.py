@@ -165,17 +165,11 @@ def run_from(
     where = destination(result_options.out, older=options.wasm is not None)._replace(exit_code=result_options.exit_code)
     with holding_notes():
         first = draft_in_mode(mode, options, words, output)
-        return _run_program(first, words, options, where, key, output, place if here else None)
+        return _run_program(first, options, where, key, output, place if here else None)
 
 
 def _run_program(
-    first: Draft,
-    words: Sequence[str],
-    options: JobOptions,
-    where: Destination,
-    key: str,
-    output: OutputOptions,
-    place: Place | None,
+    first: Draft, options: JobOptions, where: Destination, key: str, output: OutputOptions, place: Place | None
 ) -> int:
     """Run a single program (not a project): locally in `place` if one is given, or else as a job on the network."""
     from quorate.cli.jobs.job_draft import draft_request
@@ -193,7 +187,7 @@ def _run_program(
         if draft.copies:
             from quorate.cli.jobs.confirmed_job import run_confirmed
 
-            return run_confirmed(draft, words, options, reviewed, output, allowance)
+            return run_confirmed(draft, options, reviewed, output, allowance)
         ready = pack_for_this_machine(draft) if live else draft
         if place and live and not is_for_node(ready):
             return run_without_node(draft, ready, reviewed, output, live, place)
@@ -322,7 +316,7 @@ def submit(
         if draft.copies:
             from quorate.cli.jobs.confirmed_job import start_confirmed
 
-            return start_confirmed(draft, words, options, output).report(output)
+            return start_confirmed(draft, options, output).report(output)
         return submit_draft(draft, options, key, output)
 
 

@@ -19,7 +19,15 @@ from typing import IO
 
 from quorate.client.batches.copy_store import CopyStore
 from quorate.client.batches.login_sessions import move_out_of_login
-from quorate.client.batches.records import ENVIRONMENT_FILE, UNDER_WAY, Batch, BatchProgress, BatchRun, StoredError
+from quorate.client.batches.records import (
+    ENVIRONMENT_FILE,
+    UNDER_WAY,
+    Batch,
+    BatchKind,
+    BatchProgress,
+    BatchRun,
+    StoredError,
+)
 from quorate.client.blocking import connect
 from quorate.client.keys.keyring import keyring_of
 from quorate.errors import QuorateError, UnknownJob, UserError, WorldError
@@ -182,6 +190,8 @@ def cancel_batch(batch: Batch) -> BatchProgress:
                 error.extend_fix("the batch starts no more jobs, but cancel it again to stop those under way")
                 raise
             batch.update_activity(state="cancelled", waits_for="", error=None)
+            if batch.read_order().kind is BatchKind.JOB:  # no command continues it
+                release_inputs(batch)
     return batch.read_progress()
 
 
@@ -209,6 +219,17 @@ def settle_copies(batch: Batch, *, cancels: bool) -> None:
             batch.record_payment(view.job, view.paid_micro)
             if view.state == "cancelled":
                 store.forget_copy(key)
+
+
+def release_inputs(batch: Batch) -> None:
+    """Remove the drafts and the large inputs of a confirmed batch that needs no further copy."""
+    store = CopyStore(batch)
+    with contextlib.suppress(WorldError, UserError):  # this only frees space
+        store.remove_drafts()
+        if names := [name for name in keyring_of(batch.home).data_names() if name.startswith(store.data_prefix)]:
+            with connect(batch.home) as compute:
+                for name in names:
+                    compute.remove_data(name)
 
 
 def cancel_jobs(batch: Batch, runs: Sequence[BatchRun]) -> None:

@@ -57,7 +57,7 @@ class ConfirmProgress(msgspec.Struct, frozen=True):
             events.append(event)
         events += [f"{operator} {CAUSES[cause]}, and was dropped" for operator, cause in self.dropped.items()]
         if self.corrected:
-            events.append(f"corrected, so read again: {some(self.corrected)}")
+            events.append(f"a wrong result was replaced for {some(self.corrected)}")
         return events
 
 
@@ -97,7 +97,5 @@ def explain_stop(standing: Standing, run: str, restart: str, resume: str) -> err
         case "unanswered":
             message = f"the dispute on {run} needs {pool.majority} equal results, and none has come for {days} days"
         case "dropped":
-            message = (
-                f"{standing.stop.subject} would have to be dropped, but a third of the operators have left already"
-            )
+            message = f"{standing.stop.subject} does not deliver or overcharges, and a third have left already"
     return errors.TransferTimeout(message, field="proof", fix=f"{resume}; or {restart}")

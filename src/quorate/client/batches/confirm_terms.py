@@ -143,6 +143,8 @@ class ConfirmOdds(NamedTuple):
     def describe(self, runs: int | None, what: str = "any result") -> str:
         """Return the bound for this many `runs`, or with None the chance that `what` is wrong."""
         condition = f"if {self.colluders} of the {self.operators} operators collude"
+        if self.colluders == 1:
+            condition = f"if 1 of the {self.operators} operators lies"
         if not self.thin_any_wrong_ppb:
             return f"{condition}, no wrong result is confirmed"
         if self.any_wrong_ppb >= PARTS:
@@ -156,9 +158,16 @@ class ConfirmOdds(NamedTuple):
         )
 
 
+def describe_bound(pool: Pool, colluders_per_mille: int, runs: int, *, are_chains: bool = False) -> str:
+    bound = ConfirmOdds.of(pool, colluders_per_mille, runs)
+    if are_chains:
+        return bound.describe(None, "any segment, however many there are,")
+    return bound.describe(runs) if runs > 1 else bound.describe(None, "the result")
+
+
 def describe_disputes(pool: Pool) -> str:
     return (
-        f"{pool.copies} operators run each job in turn; if they differ, at least {pool.majority} of all "
+        f"{pool.copies} operators run each job; if they differ, at least {pool.majority} of all "
         f"{len(pool.operators)} run it, and can read its input too"
     )
 
@@ -170,6 +179,6 @@ def describe_confirm_offer(
     copies = SEQUENCE_COPIES if draft.segment else BATCH_COPIES
     if quote.replicas == 1 or draft.privacy or len({offer.operator for offer in quote.offers}) < OPERATORS_MIN:
         return ""
-    bound = ConfirmOdds.of(build_pool(quote.offers, providers, copies), colluders_per_mille, runs)
-    line = bound.describe(None, "any segment") if draft.segment else bound.describe(runs)
+    pool = build_pool(quote.offers, providers, copies)
+    line = describe_bound(pool, colluders_per_mille, runs, are_chains=bool(draft.segment))
     return f"--proof confirm pays for about {copies} runs of each in place of {quote.replicas}; {line}"

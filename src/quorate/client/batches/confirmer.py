@@ -103,6 +103,13 @@ class Confirmer:
         self.state.add(name, run)
         self.room = max(0, self.room - 1)
 
+    def hold_inputs(self, draft: Draft) -> Draft:
+        """Upload the draft's large files now, because the user may change them before the last copy starts."""
+        if not draft.local_files:
+            return draft
+        files = digest("draft", msgspec.msgpack.encode(draft.local_files)).hex()[:12]
+        return self.compute.hold_inputs(draft, f"{self.store.data_prefix}{files}-")
+
     def remove(self, name: str) -> None:
         if self.state.remove(name):
             self.store.remove_run(name)
@@ -261,7 +268,9 @@ class Confirmer:
             return f"{refusing[0]}, whose last job has failed: {self._pauses[refusing[0]].reason}"
         if state.standing.dispute is not None:
             return f"a majority of {state.pool.majority} operators to decide a dispute"
-        return "" if self.open or not state.unconfirmed else "providers: none of the quoted operators can take a job"
+        if self.open or not state.unconfirmed or self.ready.difference(self._pauses):
+            return ""
+        return "providers: none of the quoted operators can take a job"
 
     def report_outvoted(self) -> None:
         """Tell the node of the operators that a majority has outvoted on a result. Call this once all is confirmed."""

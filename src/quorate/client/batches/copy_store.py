@@ -17,6 +17,7 @@ from quorate.client.batches.map_store import define_stored_draft, list_stored_fi
 from quorate.client.batches.records import SCHEMA as BATCH_SCHEMA
 from quorate.client.batches.records import Batch, has_table
 from quorate.client.draft import Draft
+from quorate.client.keys.keyring import keyring_of
 from quorate.crypto.digests import KEY_BYTES, blob_digest
 from quorate.model.runs.workspace import RUN_INPUT, RunInput
 from quorate.model.serialization.codec import decode, encode
@@ -56,6 +57,8 @@ class CopyStore:
 
     def __init__(self, batch: Batch) -> None:
         self.batch = batch
+        self.data_prefix = f"confirm-{batch.id}-"
+        """The start of the names of the data sets that hold the runs' large inputs."""
 
     def begin(self, pool: Pool) -> None:
         """Begin a confirmation with a new secret, unless one is stored."""
@@ -168,6 +171,15 @@ class CopyStore:
                 database.execute("DELETE FROM facts WHERE name = 'confirmation'")
                 for table in ("confirm_standing", *DRAFT_TABLES, *(() if keeps_runs else ("confirm_runs",))):
                     database.execute(f"DELETE FROM {table}")
+
+
+def find_owner(batches: Iterable[Batch], job: str) -> Batch | None:
+    """Return the batch of this copy, even if its feeder has submitted the job and has not stored its id yet."""
+    for batch in batches:
+        keys = [copy.key for copy in CopyStore(batch).list_open_copies() if not copy.job]
+        if bytes.fromhex(job) in map(keyring_of(batch.home).job_under, keys) or batch.select_jobs([job]):
+            return batch
+    return None
 
 
 def _select(database: sqlite3.Connection, query: str) -> list[Any]:

@@ -22,6 +22,7 @@ from quorate.client.blocking import Quorate
 from quorate.client.drafting.defaults import Fitted
 from quorate.errors import WorldError
 from quorate.home import processes
+from quorate.verify.confirmation.state import Pool
 
 
 class BatchRequest(ABC):
@@ -73,8 +74,10 @@ def launch_batch(request: BatchRequest) -> Launch:
         runs = request.plan(batch)
         if runs is None:
             return Launch(batch, "ended")
-        _renew_pool(batch, is_forced=request.is_forced)
-        feeder = start_batch(batch, lock, request.store(batch, runs), runs, request.variables, request.sweep)
+        order = request.store(batch, runs)
+        if order.confirm and batch.exists() and any(run.state in UNFINISHED for run in runs):
+            _renew_pool(batch, order.confirm.pool, is_forced=request.is_forced)
+        feeder = start_batch(batch, lock, order, runs, request.variables, request.sweep)
         request.report_start(batch, runs)
     batch_process.await_start(batch, feeder)
     if feeder.poll() is not None:
@@ -83,18 +86,25 @@ def launch_batch(request: BatchRequest) -> Launch:
     return Launch(batch, "started", describe_logout(feeder.pid, nodes, batch.id))
 
 
-def _renew_pool(batch: Batch, *, is_forced: bool) -> None:
-    """Let a confirmed batch take today's operators if nothing depends on its draws any more. Otherwise it keeps its
-    pool, its draws and its verdicts, so that a liar gains nothing by making it stop."""
-    if batch.exists() and batch.read_order().confirm and (is_forced or batch.read_activity().state == "ended"):
+def _keeps_pool(batch: Batch, *, is_forced: bool) -> bool:
+    """An unfinished batch keeps its pool, draws and verdicts, so that a liar gains nothing by making it stop."""
+    return batch.exists() and not is_forced and batch.read_activity().state != "ended"
+
+
+def _renew_pool(batch: Batch, pool: Pool, *, is_forced: bool) -> None:
+    if not _keeps_pool(batch, is_forced=is_forced):
         batch_process.settle_copies(batch, cancels=True)
-        CopyStore(batch).restart(keeps_runs=not is_forced)
+        store = CopyStore(batch)
+        store.restart(keeps_runs=not is_forced)
+        store.begin(pool)
 
 
-def choose_confirm_terms(compute: Quorate, fitted: Fitted, batch: Batch | None) -> ConfirmTerms:
+def choose_confirm_terms(
+    compute: Quorate, fitted: Fitted, batch: Batch | None, *, is_forced: bool = False
+) -> ConfirmTerms:
     """Return the terms for runs like this one, with the pool of the batch if that goes on. Raises CohortTooLarge."""
     draft = fitted.draft
-    standing = CopyStore(batch).read_standing() if batch and batch.exists() else None
+    standing = CopyStore(batch).read_standing() if batch and _keeps_pool(batch, is_forced=is_forced) else None
     pool = standing.pool if standing else build_pool(fitted.quote.offers, compute.providers().providers, draft.copies)
     return ConfirmTerms(pool, draft.program, draft.limits, draft.scratch_bytes)
 
@@ -137,7 +147,8 @@ def start_batch(
     if not order.has_budget:
         are_chains = bool(order.checkpoint_exit_code)
         # Until a confirmed batch has ended, any of its runs may need more copies.
-        count = len(runs if order.confirm and not are_chains and CopyStore(batch).read_standing() else unfinished)
+        is_provisional = order.confirm and not are_chains and _keeps_pool(batch, is_forced=False)
+        count = len(runs if is_provisional else unfinished)
         more_micro = compute_batch_most_micro(count, order.run_most_micro, are_chains=are_chains, confirm=order.confirm)
         order = msgspec.structs.replace(order, most_micro=paid_micro + more_micro)
     batch_process.store_environment(batch, variables)

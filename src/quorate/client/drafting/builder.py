@@ -492,7 +492,7 @@ class Builder:
         Args:
             method: `trust` (no check), `rerun` (some jobs run again at another provider), `spot` (this client checks
                 some jobs), `quorum` (several providers vote), or `stark` (one provider proves its run; see `bytecode`).
-                `confirm` (operators run the job in turn) is for `quorate.job`; `Client.submit` refuses such a draft.
+                `confirm` (others repeat the job afterwards) is for `quorate.job`; `Client.submit` refuses such a draft.
             threshold: With `quorum`, how many providers must agree. Default: 0, which means the network's usual share.
             one_in: With `rerun` or `spot`, one in so many jobs is checked. Default: the method's usual rate.
         """

@@ -14,7 +14,7 @@ from quorate.execute.kinds import kind_of
 from quorate.model.buying import Buy
 from quorate.model.demands import Proof, ProofMethod
 from quorate.model.program import Program
-from quorate.verify.confirmation.state import BATCH_COPIES, CONFIRM, COPIES_MAX, SEQUENCE_COPIES
+from quorate.verify.confirmation.state import CONFIRM, COPIES_MAX, COPIES_MIN, SEQUENCE_COPIES
 from quorate.verify.methods import (
     DEFAULT_FOR_ONE,
     DEFAULT_IF_RESULTS_DIFFER,
@@ -70,9 +70,9 @@ class RequestedProof(NamedTuple):
             message = "only a repeatable program can be confirmed"
             raise ContradictoryOptions(message, field="proof", fix=Fix("add ", Options(repeatable=True)))
         copies = SEQUENCE_COPIES if self.replicas is None else self.replicas
-        if not BATCH_COPIES <= copies <= COPIES_MAX:
+        if not COPIES_MIN <= copies <= COPIES_MAX:
             message = f"proof {CONFIRM} cannot work with {copies} as the number of copies"
-            limit = f"{BATCH_COPIES} to {COPIES_MAX}"
+            limit = f"{COPIES_MIN} to {COPIES_MAX}"
             raise InvalidField(message, field="replication", limit=limit, fix="choose a number within that range")
         return copies
 

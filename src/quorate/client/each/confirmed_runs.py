@@ -15,6 +15,7 @@ import msgspec
 
 from quorate import errors
 from quorate.api.error_codes import error_named
+from quorate.client.batches.batch_process import release_inputs
 from quorate.client.batches.confirm_progress import explain_stop, list_outvoted
 from quorate.client.batches.confirmer import UNREADABLE, Confirmer, explain_claim
 from quorate.client.batches.copy_store import CopyStore
@@ -38,7 +39,7 @@ DOWNLOAD_WAIT_S = 3600
 """How long the operators of a confirmed result get to deliver its files, before a further one runs the job."""
 DOWNLOAD_PAUSE_S = 30
 UNDELIVERED = (*UNREADABLE, UndeliveredResultError)
-RESTART = "choose a vote with --proof quorum, or remove the cause and add --force, which runs everything again"
+RESTART = "choose a vote with --proof quorum, or remove the cause and add --force; both run everything again"
 RESUME = "run the same command again to wait longer"
 
 
@@ -114,8 +115,10 @@ class ConfirmedRuns:
     def is_over(self) -> bool:
         if self._confirmer.open:
             return False
-        if self._state.standing.stop or (self._confirmer.shortage and self._confirmer.shortage.field == "budget"):
+        if self._state.standing.stop:
             return True
+        if shortage := self._confirmer.shortage:  # the user's other jobs may still return credits
+            return shortage.field == "budget" or not self._compute.list(1, state="open")
         return not (self._state.unconfirmed or self._unsaved or (self._waiting and not self._stopped_by))
 
     def describe_wait(self) -> str:
@@ -144,7 +147,7 @@ class ConfirmedRuns:
             if self._work.may_start(self._compute, place):
                 draft = self._fit(self._work.draft(self._compute, [place]))
                 name = self._work.name_job(place)
-                self._confirmer.add(name, draft, self._order.run_most_micro)
+                self._confirmer.add(name, self._confirmer.hold_inputs(draft), self._order.run_most_micro)
                 self._places[name] = place
                 self._unsaved[name] = None
                 self._batch.record_states([(place, "running", self._runs[place].job, None)])
@@ -194,10 +197,13 @@ class ConfirmedRuns:
             self._failed_downloads[name] = (first_s, time.monotonic())
         else:
             del self._failed_downloads[name]
-            self._state.ask_one_more(name)
+            if not self._state.ask_one_more(name):
+                message = "its operators agree on a result, but none of them delivers its files"
+                self._accept(name, claims[0], errors.JobFailed(message, field="result", fix="run it again"))
+                del self._unsaved[name]
 
-    def _accept(self, name: str, claim: Claim) -> bool:
-        """Save the result of this copy, and return False instead if its provider does not deliver it."""
+    def _accept(self, name: str, claim: Claim, failure: errors.JobError | None = None) -> bool:
+        """Save the result of this copy, or else the `failure`. Return False if its provider does not deliver it."""
         place = self._places[name]
         work = self._work
         has_draft = self._store.has_draft(name)
@@ -208,11 +214,11 @@ class ConfirmedRuns:
         self._runs[place] = self._runs[place]._replace(state="running", job=claim.job)
         again: Sequence[Part] = ()
         try:
-            if claim.has_output:
+            if claim.has_output and not failure:
                 opened = work.read(self._compute, started, self._compute.result(claim.job))
                 again = work.accept(self._compute, started, opened, has_budget=self._order.has_budget)
             else:
-                self._fail(started, explain_claim(claim))
+                self._fail(started, failure or explain_claim(claim))
         except (*UNDELIVERED, errors.UnknownJob):
             return False
         except LACKING_FILES as error:
@@ -263,6 +269,8 @@ class ConfirmedRuns:
             return explain_stop(self._state.standing, run, RESTART, RESUME)
         if shortage := self._confirmer.shortage:
             shortage.fix = "run the same command with a higher --budget, which includes what is spent"
+            if shortage.field == "balance":
+                shortage.fix = "add credits to your account, and run the same command again"
             return self._work.explain_refusal(shortage)
         return self._stopped_by
 
@@ -271,6 +279,8 @@ class ConfirmedRuns:
         self._record_progress(outvoted=list_outvoted(self._state))
         if error := self._find_error():
             self._batch.update_activity(state="stopped", waits_for="", error=StoredError.of(error))
+            if self._order.kind is BatchKind.JOB:  # no command continues it
+                release_inputs(self._batch)
             return
         self._state.finish()
         self._store.save(self._state)
@@ -281,8 +291,7 @@ class ConfirmedRuns:
             with contextlib.suppress(errors.WorldError):  # `result` tries again, and reports the error
                 write_batch_index(self._batch, is_final=True)
         self._batch.update_activity(state="ended", waits_for="")
-        with contextlib.suppress(errors.WorldError):
-            self._store.remove_drafts()
+        release_inputs(self._batch)
 
 
 class _SingleDraft:

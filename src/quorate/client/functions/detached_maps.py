@@ -14,7 +14,7 @@ import msgspec
 from quorate import errors
 from quorate.api.error_codes import error_named
 from quorate.client.batches import batch_process
-from quorate.client.batches.confirm_terms import ConfirmOdds, describe_disputes, share_budget
+from quorate.client.batches.confirm_terms import describe_bound, describe_disputes, share_budget
 from quorate.client.batches.map_store import MapStore
 from quorate.client.batches.quoted_odds import describe_batch_odds
 from quorate.client.batches.records import UNFINISHED, Batch, BatchOrder, BatchRun
@@ -131,9 +131,8 @@ class _MapRequest(BatchRequest):
         if self.risk and (odds := describe_batch_odds(self.risk, len(runs))):
             _say(self.calls, odds)
         if confirm := batch.read_order().confirm:
-            bound = ConfirmOdds.of(confirm.pool, COLLUDERS_PER_MILLE, len(runs))
             _say(self.calls, describe_disputes(confirm.pool))
-            _say(self.calls, bound.describe(len(runs)) if runs[1:] else bound.describe(None, "the result"))
+            _say(self.calls, describe_bound(confirm.pool, COLLUDERS_PER_MILLE, len(runs)))
         missing = sum(run.state in UNFINISHED for run in runs)
         count = f"{missing:,} of {len(runs):,}" if missing < len(runs) else f"{missing:,}"
         most = in_credits(batch.read_order().most_micro, rough=True)

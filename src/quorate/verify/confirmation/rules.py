@@ -55,6 +55,8 @@ class Confirmations:
     # Events -----------------------------------------------------------------------------------------------------------
 
     def add(self, key: str, run: Run) -> None:
+        self.standing.runs_added += 1
+        run.number = self.standing.runs_added
         self.runs[key] = run
         self._review(key)
 
@@ -106,12 +108,15 @@ class Confirmations:
         if standing.dispute is not None and standing.dispute_due_ms < standing.clock_ms:
             self._decide(standing.dispute, is_overdue=True)
 
-    def ask_one_more(self, key: str) -> None:
-        """Ask for another copy of a confirmed run, because none of its operators delivers the files."""
+    def ask_one_more(self, key: str) -> bool:
+        """Ask for another copy of a confirmed run whose files nobody delivers. Return False if nobody is left."""
         run = self.runs[key]
+        if set(self._list_active()).isdisjoint(self._list_unheard(run)):
+            return False
         run.extra_copies = max(0, self._count_support(run) + 2 - self.pool.copies)
         run.final_outcome = None
         self._review(key)
+        return True
 
     def resume(self) -> None:
         """Wait again for the operators whose absence has stopped everything. No draw is repeated."""
@@ -268,7 +273,7 @@ class Confirmations:
         Those that were drawn together with its operator do not count, because that one knew of them when it answered.
         """
         claims = self._list_standing(run)
-        lead = run.claims.index(claims[0])
+        lead = run.claims.index(claims[0]) if claims else len(run.claims)
         drawn = [claim.drawn_after for claim in claims] + [request.drawn_after for request in run.asked.values()]
         return sum(after > lead for after in drawn)
 
@@ -320,7 +325,9 @@ class Confirmations:
     def _draw(self, key: str, names: Sequence[str]) -> str:
         run = self.runs[key]
         run.draws += 1
-        lot = int.from_bytes(digest("confirmation draw", self.standing.secret, key.encode(), b"%d" % run.draws))
+        lot = int.from_bytes(
+            digest("confirmation draw", self.standing.secret, key.encode(), b"%d %d" % (run.number, run.draws))
+        )
         ends = list(accumulate(self.pool.operators[name].weight for name in names))
         return next(name for name, end in zip(names, ends, strict=True) if lot % ends[-1] < end)
 

@@ -13,6 +13,7 @@ CONFIRM: Final = "confirm"
 BATCH_COPIES = 2
 SEQUENCE_COPIES = 3
 """The default for a single job, a chain or a workflow, where one wrong result spoils everything."""
+COPIES_MIN = 2
 COPIES_MAX = 9
 OPERATORS_MIN = 3
 WAIT_MS = 4 * DAY_MS
@@ -75,6 +76,7 @@ class Request(msgspec.Struct, frozen=True):
 class Run(msgspec.Struct):
     """One run of a program, which may take `run_ms`. If `has_exact_fuel`, honest operators bill the same work.
 
+    Its `number` keeps a run that is added again from getting the draws that it had before.
     `passed` has the operators that were free to deliver a copy, and did not. `first_draw` and `last_draw` place its
     confirmations among those of all runs. A run with a `final_outcome` is never confirmed again.
     """
@@ -84,6 +86,7 @@ class Run(msgspec.Struct):
     claims: list[Claim] = []
     asked: dict[str, Request] = {}
     passed: list[str] = []
+    number: int = 0
     draws: int = 0
     first_draw: int = 0
     last_draw: int = 0
@@ -117,6 +120,7 @@ class Standing(msgspec.Struct):
     pool: Pool
     secret: bytes
     clock_ms: int = 0
+    runs_added: int = 0
     draws: int = 0
     outvoted: dict[str, str] = {}
     dropped: dict[str, Cause] = {}

@@ -136,7 +136,8 @@ class LargeResults:
 
     def note_state(self, state: JobState, turn: Turn) -> None:
         """Start the download in the turn that saves the job's end, so that a crash cannot separate the two."""
-        if not (state.name.endswith(COPY_MARK) and state.value.core.demands.operators):
+        is_copy = state.name.endswith(COPY_MARK) and len(state.value.core.demands.operators) == 1
+        if not is_copy:
             self.start_download(state, turn)
 
     def start_download(self, state: JobState, turn: Turn) -> None:
