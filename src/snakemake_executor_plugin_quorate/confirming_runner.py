@@ -320,7 +320,7 @@ class ConfirmingRunner(runner.Runner):
             self._copies_paid_micro = confirmer.paid_micro
 
     def _discard(self, key: str) -> None:
-        """Give up a run that no step needs. One with a difference goes on, to expose its liar."""
+        """Give up a run that no step needs. One that has a claim goes on, because that may be a lie."""
         if key in self._confirmer.state.unconfirmed:
             self._confirmer.remove(key)
         if key not in self._confirmer.state.unconfirmed:

@@ -93,7 +93,8 @@ def test_a_run_that_is_added_again_gets_new_draws():
     for _ in range(20):
         run_first(state, "run", "a")
         drawn.update(state.runs["run"].asked)
-        state.remove("run")
+        play(state)
+        assert state.remove("run")
     assert len(drawn) > 3
 
 
@@ -111,7 +112,7 @@ def test_a_drawn_operator_keeps_its_place_over_a_weekend_a_lost_job_and_a_restar
     state = begin()
     run_first(state, "run", "a")
     (drawn,) = state.runs["run"].asked
-    state.lose("run", drawn, was_paid=False)
+    state.lose("run", drawn)
     state.pass_time(DAY_MS * 7 // 2)
     state = restart(state)
     assert play(state, ready=set(NAMES) - {drawn}) == 0
@@ -238,8 +239,89 @@ def test_an_operator_that_is_paid_for_jobs_without_a_claim_is_dropped():
     run_first(state, "run", "a")
     for _ in range(3):
         assert not state.standing.dropped
-        state.lose("run", "b", was_paid=True)
+        state.lose("run", "b", MINUTE_FUEL)
     assert state.standing.dropped == {"b": "undelivered"}
+
+
+def test_cheap_matches_do_not_pay_for_dear_jobs_without_a_claim_but_an_honest_share_of_losses_stays():
+    for paid_fuel, dropped in ((100 * MINUTE_FUEL, {"b": "undelivered"}), (MINUTE_FUEL // 10, {})):
+        state = begin(b=10**9)
+        for number in range(10):
+            run_first(state, str(number), "a")
+            state.lose(str(number), "b", paid_fuel)
+            play(state)
+        assert state.standing.dropped == dropped
+
+
+def test_a_crash_counts_only_when_its_operator_repeats_it_and_no_draw_comes_between():
+    state = begin()
+    state.add("run", Run(HOUR_MS))
+    state.plan({"a"}, ())
+    assert state.retry("run", "a", MINUTE_FUEL)
+    assert state.plan(NAMES, ())[0] == [("run", "a")]
+    assert not state.retry("run", "a", MINUTE_FUEL)
+    deliver(state, "run", "a")
+    assert state.standing.undelivered == {"a": 1}
+
+
+def test_no_deadline_runs_during_a_dispute_whose_parties_get_fewer_jobs():
+    state = begin()
+    run_first(state, "gamble", "a", "wrong")
+    run_first(state, "jam", "b")
+    deliver(state, "jam", *state.runs["jam"].asked, fuel=0)
+    for _ in range(3):
+        name = next(name for key, name in state.plan(NAMES, ())[0] if key == "jam")
+        state.pass_time(3 * DAY_MS)
+        deliver(state, "jam", name)
+    assert (state.standing.dropped, state.standing.stop) == ({}, None)
+
+
+def test_a_run_whose_claim_awaits_confirmation_cannot_be_removed():
+    state = begin()
+    run_first(state, "gamble", "a", "wrong")
+    state.add("unbegun", Run(HOUR_MS))
+    assert (state.remove("gamble"), state.remove("unbegun")) == (False, True)
+
+
+def test_a_result_is_not_released_while_its_operator_is_contradicted_in_a_later_run():
+    state = begin()
+    run_first(state, "earlier", "a")
+    deliver(state, "earlier", *state.runs["earlier"].asked)
+    run_first(state, "later", "a", "wrong")
+    deliver(state, "later", *state.runs["later"].asked)
+    assert state.release("earlier") == []
+
+
+def test_each_draw_of_a_run_has_its_own_lot():
+    pairs = set()
+    for number in range(400):
+        state = begin(3, "abcde", b"%d" % number)
+        run_first(state, "run", "a")
+        pairs.add(tuple(state.runs["run"].asked))
+    assert len(pairs) == 4 * 3
+    draws = {state._draw("run", NAMES[:5]) for _ in range(100)}
+    assert len(draws) == 5
+
+
+@pytest.mark.parametrize(("has_exact_fuel", "dropped"), [(True, {"a": "overcharged"}), (False, {})])
+def test_a_doubled_bill_is_an_overcharge_only_if_fuel_is_counted(has_exact_fuel, dropped):
+    state = begin()
+    run_first(state, "run", "a", fuel=2 * MINUTE_FUEL)
+    state.runs["run"].has_exact_fuel = has_exact_fuel
+    play(state)
+    assert state.standing.dropped == dropped
+
+
+def test_a_bill_that_too_few_can_judge_stops_everything_and_acquits_nobody():
+    state = begin(2, "abcd")
+    run_first(state, "run", "a", fuel=1000 * MINUTE_FUEL)
+    (drawn,) = state.runs["run"].asked
+    play(state, ready={"a", drawn, min(set("bcd") - {drawn})})
+    state.pass_time(2 * WAIT_MS)
+    assert (state.standing.stop, state.standing.low_billers) == (Stop("unanswered", "run"), [])
+    state.resume()
+    play(state, ready="abcd")
+    assert state.standing.dropped == {"a": "overcharged"}
 
 
 def test_an_overcharger_is_dropped_and_its_result_still_counts():

@@ -79,8 +79,8 @@ def _describe_done(progress: BatchProgress) -> str:
     confirmation = progress.confirmation
     if confirmation is None:
         return f"{progress.done:,} done"
-    line = f"{progress.done:,} {'provisional' if confirmation.provisional else 'confirmed'}"
-    return f"{line} ({confirmation.repeating:,} being confirmed again)" if confirmation.repeating else line
+    line = f"{progress.done:,} {confirmation.done_word}"
+    return f"{line} ({confirmation.repeating:,} to be confirmed again)" if confirmation.repeating else line
 
 
 def find_error(batch: Batch, progress: BatchProgress) -> errors.QuorateError | None:
@@ -341,6 +341,8 @@ def list_runs(name: str, states: str, limit: int, cursor: str, *, is_json: bool)
     if not (batch := find_batch(name)):
         raise errors.UnknownJob(f"you have no batch {name[:40]!r}", field="batch", fix="see quorate list")
     wanted: list[Any] = states.split(",") if states else []
+    if confirmation := batch.read_progress().confirmation:
+        wanted = ["done" if state == confirmation.done_word else state for state in wanted]
     if not set(wanted) <= set(get_args(RunState)):
         known = ", ".join(get_args(RunState))
         message = f"the runs of a batch have no state {states[:40]!r}"
@@ -391,7 +393,7 @@ def _format_segment(segment: SegmentView) -> tuple[str, ...]:
 
 def _format_run(run: BatchRun, progress: BatchProgress) -> tuple[str, ...]:
     error = run.read_error()
-    state = f"failed ({render.printable(error.message)})" if error else progress.name_state(run)
+    state = progress.name_state(run) + (f" ({render.printable(error.message)})" if error else "")
     return render.printable(run.file), state, render.short(run.job) if run.job else "-"
 
 

@@ -25,6 +25,7 @@ from quorate.cli.terminal import foreground, render
 from quorate.client.batches.confirm_terms import (
     ConfirmOdds,
     ConfirmTerms,
+    add_price_margin,
     describe_bound,
     describe_disputes,
     share_budget,
@@ -252,7 +253,8 @@ def announce(fitted: Fitted, runs: int, confirm: ConfirmTerms | None) -> None:
     usual = dataclasses.replace(fitted.draft, hold="usual", budget_micro=MicroCredits(BUDGET_DEFAULT_MICRO))
     run_summary.announce(usual, fitted.quote)
     if not run_summary.limit_matters(usual):
-        most = in_credits(compute_most_micro(fitted.quote), rough=True)
+        most_micro = compute_most_micro(fitted.quote)
+        most = in_credits(add_price_margin(most_micro) if confirm else most_micro, rough=True)
         job = "copy" if confirm else "segment" if usual.segment else "run"
         render.note_field("price", f"a {job} pays for the work that it does, and at most {most} at its limits")
     if usual.segment and usual.is_here:
@@ -365,15 +367,16 @@ def quote_runs(first: Draft, count: int, options: JobOptions, share: int, output
     fitted = fit_first_job(first, share, count)
     run_summary.print_held_notes()
     confirm = find_confirm_terms(fitted)
-    # The node's odds are for one unchecked job.
-    quote = msgspec.structs.replace(fitted.quote, risk=None) if confirm else fitted.quote
+    quote = fitted.quote
     are_chains = options.checkpoint_exit_code is not None
     run_most_micro = compute_most_micro(quote)
     most_micro = options.budget or compute_batch_most_micro(
         count, run_most_micro, are_chains=are_chains, confirm=confirm
     )
     if confirm:
-        quote = msgspec.structs.replace(quote, who_sees=(describe_disputes(confirm.pool), *quote.who_sees))
+        # The node's odds and alternatives are those of one unchecked job.
+        who_sees = (describe_disputes(confirm.pool), *quote.who_sees)
+        quote = msgspec.structs.replace(quote, who_sees=who_sees, risk=None, proof=(), privacy=(), ways=())
     if output.json:
         totals: dict[str, object] = {"runs": count, "most_micro": most_micro}
         totals |= BatchOdds.of(quote.risk, count)._asdict()
@@ -387,7 +390,10 @@ def quote_runs(first: Draft, count: int, options: JobOptions, share: int, output
         render.say_json(msgspec.structs.asdict(quote) | {"batch": totals} | chain | image_as_data(image))
         return 0
     render.say_field("batch", f"{render.plural(count, 'run')}, at most {in_credits(most_micro, rough=True)} together")
-    render.say_field("copy" if confirm else "each", run_summary.price_line(quote))
+    if confirm:
+        render.say_field("copy", f"at most {in_credits(add_price_margin(run_most_micro))}")
+    else:
+        render.say_field("each", run_summary.price_line(quote))
     render.say_field("who sees", " ".join(sentence.removesuffix(".") + "." for sentence in quote.who_sees))
     if risk := quote.risk:
         render.say_field("odds", _describe_odds(risk, count, are_chains=are_chains) or describe_too_few(risk))

@@ -26,6 +26,7 @@ from quorate.cli.jobs.job_ids import (
     is_simulated,
     job_named,
     member_names,
+    name_job,
     named,
     newest_jobs,
     with_sender,
@@ -136,7 +137,7 @@ def _print_view(
     view: JobView, client: Client, seen: Live | None, names: dict[str, str], error: errors.QuorateError | None
 ) -> None:
     render.say(f"job: {view.job}")
-    if name := view.name or client.name_of(view.job):
+    if name := name_job(client, view):
         render.say(f"name: {render.printable(name)}")
     render.say(f"state: {view.line}")
     if is_joint(view):
@@ -207,7 +208,7 @@ def list_jobs(
         page = await newest_jobs(
             client, limit, privacy, only.cursor, state=only.state or "", text=only.text or "", since_ms=since_ms
         )
-        named = [(view, view.name or client.name_of(view.job)) for view in page.jobs]
+        named = [(view, name_job(client, view)) for view in page.jobs]
         batches = batch_commands.list_recent() if only == EVERY_JOB and not privacy else []
         if output.json:
             jobs = [asdict(view) | {"name": name} for view, name in named]

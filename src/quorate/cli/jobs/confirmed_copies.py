@@ -9,8 +9,8 @@ from quorate import errors
 from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.terminal import render
 from quorate.cli.terminal.output_files import write_whole
-from quorate.client.batches.copy_store import CopyStore
-from quorate.client.batches.records import Batch, BatchKind
+from quorate.client.batches.copy_store import CopyStore, find_owner
+from quorate.client.batches.records import Batch, BatchKind, list_batches
 from quorate.client.blocking import connect
 from quorate.files.private import world_error
 from quorate.verify.confirmation.rules import Confirmations
@@ -48,11 +48,21 @@ def list_copies(batch: Batch) -> dict[int, list[CopyView]]:
     return copies
 
 
+def describe_copy(job: str) -> str:
+    """Return a warning for a job that is one copy of a confirmed run, or "" for any other."""
+    batch = find_owner([batch for batch in list_batches() if batch.read_order().confirm], job)
+    if batch is None:
+        return ""
+    is_wrong = any(copy.job == job and copy.agrees is False for own in list_copies(batch).values() for copy in own)
+    what = "a copy that was outvoted, so do not use it" if is_wrong else "one operator's copy, and unchecked by itself"
+    return f"this job is {what}; quorate result {batch.id} has the confirmed result"
+
+
 def write_copy_receipts(batch: Batch, out: Path | None, output: OutputOptions) -> int:
     """Write the receipt of each copy into the directory `out`, under the id of its job."""
     from quorate.receipt.verify import to_json  # slow import
 
-    if str(out) == "-":
+    if out and (str(out) == "-" or out.suffix == ".json"):
         raise errors.InvalidField("each copy has its own receipt", field="out", fix="pass --out a directory")
     out = out or RECEIPTS
     runs = batch.list_runs()

@@ -88,7 +88,7 @@ def run_confirmed(
     options = dataclasses.replace(options, budget=options.budget and draft.budget_micro)
     submitted = start_confirmed(draft, options, output)
     if not output.json:
-        render.note_field(submitted.label, submitted.line)
+        render.note_field(submitted.label, submitted.line.partition("; ")[0])
     allowance.paid_micro.append(batch_commands.watch_batch(submitted.batch, as_notes=True).paid_micro)
     return deliver_confirmed(submitted.batch, where, output, has_run=True)
 
@@ -102,6 +102,7 @@ def deliver_confirmed(batch: Batch, where: Destination, output: OutputOptions, *
     assert progress.confirmation is not None
     copies = list_copies(batch).get(0, [])
     facts = {"batch": batch.id, "confirmation": progress.confirmation, "copies": [one._asdict() for one in copies]}
+    facts["paid_micro"] = progress.paid_micro
     right = [copy for copy in copies if copy.agrees and copy.has_output]
     if progress.is_provisional or not right:
         error = batch_commands.find_error(batch, progress)

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from quorate.api.endpoints import admission
 from quorate.cli import products
-from quorate.cli.terminal import foreground
+from quorate.cli.terminal import foreground, render
 from quorate.errors import InvalidField, OtherVersion, UnknownJob
 from quorate.model.job_listing import COPY_MARK
 from quorate.privacy.tiers import tier_in_view
@@ -90,6 +90,21 @@ def batch_named(job: str | None) -> Batch | None:
         return find_batch(origin.chain) if origin else None
 
     return foreground.with_client(find)
+
+
+def warn_of_copy(view: JobView) -> None:
+    if view.name.endswith(COPY_MARK):
+        from quorate.cli.jobs.confirmed_copies import describe_copy  # slow import
+
+        if line := describe_copy(view.job):
+            render.note_field("warning", line)
+
+
+def name_job(client: Client, view: JobView) -> str:
+    """Return the name under which the node lists the job, or else the one that only this machine knows."""
+    if view.name == COPY_MARK:
+        return f"{client.name_of(view.job)} {COPY_MARK}".lstrip()
+    return view.name or client.name_of(view.job)
 
 
 async def newest_jobs(client: Client, limit: int, privacy: str | None, cursor: str = "", **wanted: Any) -> JobList:

@@ -9,7 +9,7 @@ from cyclopts import Parameter
 from quorate import errors
 from quorate.api.error_codes import exit_code
 from quorate.cli.hosts.tickets import find_ticket
-from quorate.cli.jobs.job_ids import JobArgument, OfPrivacy, batch_named, job_named, with_sender
+from quorate.cli.jobs.job_ids import JobArgument, OfPrivacy, batch_named, job_named, warn_of_copy, with_sender
 from quorate.cli.jobs.live_log import UNCHECKED, LiveLog, sanitize_output
 from quorate.cli.jobs.progress import ending
 from quorate.cli.options.global_options import PLAIN, OutputOptions
@@ -55,13 +55,20 @@ def logs(
         from quorate.cli.hosts import following
 
         return following.show_logs(ticket, follow=follow, is_json=output.json)
-    if job and not privacy and (batch := batch_named(job)) and batch.read_order().checkpoint_exit_code:
+    batch = batch_named(job) if job and not privacy else None
+    if batch and batch.read_order().checkpoint_exit_code:
         from quorate.cli.jobs.chain_logs import show_logs
 
         return show_logs(batch, follow=follow, is_json=output.json)
+    is_confirmed = batch is not None and batch.read_order().kind.name == "JOB"
+    if batch and is_confirmed and not (job := batch.list_runs()[0].job):
+        fix = f"wait for it with quorate status {batch.id} --watch"
+        raise errors.NotFinished("the job has no confirmed log", field="job", fix=fix)
 
     async def work(client: Client) -> int:
         view = await job_named(client, job, privacy)
+        if not is_confirmed:
+            warn_of_copy(view)
         if follow:
             return await _follow(client, view, output)
         if not view.has_result and (seen := await client.live(view.job)).log:

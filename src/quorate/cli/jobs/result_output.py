@@ -175,9 +175,7 @@ async def write_result(
     where.review(record, parts)
     logs = await _fetch_logs(client, view, found)
     error = find_run_error(view, client.genesis.caps.limits, parts, b"".join(logs), origin)
-    facts = (where.confirmed.facts if where.confirmed else _trust_as_data(found, view)) | remarks_as_data(
-        record.notes(), logs
-    )
+    facts = _trust_as_data(found, view, where) | remarks_as_data(record.notes(), logs)
     facts |= origin.runtime_as_data() if origin else {}
     if found.simulated and not (ran or output.json):
         render.note(tier_called(view.privacy).words.warning)
@@ -282,9 +280,9 @@ def ended(
     return own
 
 
-def _trust_as_data(found: Result, view: JobView) -> dict[str, Any]:
+def _trust_as_data(found: Result, view: JobView, where: Destination) -> dict[str, Any]:
     """Return JSON fields: if this client checked the result, who refuted it, simulated parts, and a model's split."""
-    facts: dict[str, Any] = {}
+    facts: dict[str, Any] = dict(where.confirmed.facts) if where.confirmed else {}
     if isinstance(found, ModelResult) or method_named(view.proof).is_checked_by_owner:
         facts |= {"checked": found.is_checked, "doubted": found.is_doubted}
     if isinstance(found, ModelResult) and view.agreed > 1:

@@ -10,7 +10,7 @@ from cyclopts import Parameter
 
 from quorate import errors
 from quorate.cli.hosts.tickets import find_ticket
-from quorate.cli.jobs.job_ids import JobArgument, OfPrivacy, batch_named, job_named, with_sender
+from quorate.cli.jobs.job_ids import JobArgument, OfPrivacy, batch_named, job_named, warn_of_copy, with_sender
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import JOB_END_ERRORS, LOOKUP_ERRORS, SYSTEM_ERRORS, epilogue
 from quorate.cli.options.job_options import ResultOptions
@@ -144,6 +144,7 @@ def result(
         view = await job_named(client, job, privacy)
         if sealed:
             return await _print_sealed(view, output)
+        warn_of_copy(view)
         if job is None:
             _note_owning_batch(view.job)
         origin = client.origin_of(view.job)

@@ -50,9 +50,9 @@ MODULES = Group("For WebAssembly modules", sort_key=6)
 OLDER = Group("Older spellings", sort_key=7)
 
 PROOF_HELP = (
-    f"How the result is checked: {', '.join((f'{name} ({method.summary})' for name, method in METHODS.items()))}. "
-    f"With {CONFIRM}, one operator runs each job, and others are drawn to repeat it only after that one has "
-    "delivered; if they differ, a majority of all operators runs that job and reads its input. "
+    f"How the result is checked: {', '.join((f'{name} ({method.summary})' for name, method in METHODS.items()))}, "
+    f"{CONFIRM} (others are drawn to repeat a job after its first operator has delivered; if they differ, a majority "
+    "of all operators runs it and reads its input). "
     f"Without this option, your own node runs the job if it can. Otherwise the default is {DEFAULT_FOR_SEVERAL}, "
     f"{DEFAULT_FOR_ONE} with --replication 1, or {DEFAULT_IF_RESULTS_DIFFER} for a model."
 )

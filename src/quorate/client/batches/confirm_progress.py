@@ -35,15 +35,21 @@ class ConfirmProgress(msgspec.Struct, frozen=True):
     """The confirmation of a batch by `copies` of its `operators`. While it is `provisional`, any result may change.
 
     `repeating` counts the saved results that are being confirmed again, and `corrected` names those that were wrong.
+    `removed` runs are no longer part of the batch, but still need copies, which check their operators.
     """
 
     copies: int
     operators: int
     provisional: bool = True
     repeating: int = 0
+    removed: int = 0
     corrected: tuple[str, ...] = ()
     outvoted: tuple[Outvoted, ...] = ()
     dropped: dict[str, Cause] = {}
+
+    @property
+    def done_word(self) -> str:
+        return "provisional" if self.provisional else "confirmed"
 
     def list_events(self) -> list[str]:
         """Return a phrase for each operator that has left, and one for the corrected results."""
@@ -51,11 +57,12 @@ class ConfirmProgress(msgspec.Struct, frozen=True):
         for one in self.outvoted:
             event = f"{one.operator} gave {plural(one.wrong, 'wrong result')} and was left out"
             if one.repeated:
-                tense = "are" if self.provisional else "were"
-                verb = tense if one.repeated > 1 else {"are": "is", "were": "was"}[tense]
+                verb = "must be" if self.provisional else "were" if one.repeated > 1 else "was"
                 event += f"; its {plural(one.repeated, 'other run')} {verb} confirmed again"
             events.append(event)
         events += [f"{operator} {CAUSES[cause]}, and was dropped" for operator, cause in self.dropped.items()]
+        if self.removed:
+            events.append(f"{plural(self.removed, 'removed run')} must still be confirmed, to check for a lie")
         if self.corrected:
             events.append(f"a wrong result was replaced for {some(self.corrected)}")
         return events
@@ -76,16 +83,18 @@ def list_outvoted(state: Confirmations) -> tuple[Outvoted, ...]:
     return tuple(Outvoted(name, max(1, wrong[name]), repeated[name]) for name in state.standing.outvoted)
 
 
-def explain_stop(standing: Standing, run: str, restart: str, resume: str) -> errors.JobError:
+def explain_stop(standing: Standing, run: str, restart: str, resume: str, difference: str = "") -> errors.JobError:
     """Return the error for the stop of a confirmation. `run` names its dispute for the user.
 
-    `restart` says how to begin with a vote or with new draws, and `resume` how to go on waiting.
+    `restart` says how to begin with a vote or with new draws, and `resume` how to go on waiting. `difference` says how
+    two of the results differ, if that is known.
     """
     assert standing.stop is not None
     pool = standing.pool
     operators = len(pool.operators)
     days = WAIT_MS // DAY_MS
-    doubt = "the program may not be repeatable, or may be close to its limits, or these operators lie"
+    doubt = "the program may not be repeatable or be close to its limits, or several operators lie"
+    doubt += f"; {difference}" if difference else ""
     match standing.stop.cause:
         case "split":
             message = f"no result for {run} has a majority of {pool.majority} of the {operators} operators: {doubt}"

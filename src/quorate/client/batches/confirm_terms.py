@@ -30,8 +30,7 @@ if TYPE_CHECKING:
 PLACES_PER_SLOT = 1.75
 RUNS_AT_ONCE = 4
 VOTE_MEMBERS = 4
-PRICE_MARGIN = 2
-"""A copy may cost this multiple of the highest quoted price. An operator that asks for more counts as away."""
+PRICE_MARGIN = 1.25
 
 
 class ConfirmTerms(msgspec.Struct, frozen=True):
@@ -57,6 +56,8 @@ def build_pool(offers: Sequence[OfferLine], providers: Sequence[ProviderView], c
     if len(by_operator) < needed:
         message = f"only {len(by_operator)} of the {needed} operators that confirmation needs can run the job"
         fix = Fix("add providers, or choose ", Options(proof="trust"), ": nobody checks the result then")
+        if len(by_operator) >= OPERATORS_MIN:
+            fix = Fix("add providers, or pass ", Options(replication=len(by_operator)))
         raise errors.CohortTooLarge(message, field="proof", fix=fix)
     slots = dict.fromkeys(by_operator, 0)
     sizes = dict.fromkeys(by_operator, 0)
@@ -94,6 +95,11 @@ def _compute_price_factors(offers: Sequence[OfferLine]) -> dict[str, int]:
     return factors
 
 
+def add_price_margin(quoted_micro: int) -> int:
+    """Return the most that a copy may cost, since prices change. An operator that asks for more counts as away."""
+    return max(1, ceil(PRICE_MARGIN * quoted_micro))
+
+
 def share_budget(draft: Draft, runs: int) -> Draft:
     """Return the draft with the budget of one copy, which decides its fuel unless the user has set that.
 
@@ -101,15 +107,15 @@ def share_budget(draft: Draft, runs: int) -> Draft:
     """
     if "fuel" not in draft.left_open:
         return draft
-    shares = draft.copies * min(runs, RUNS_AT_ONCE) if draft.hold == "named" else VOTE_MEMBERS
-    share_micro = draft.budget_micro // shares
+    shares = PRICE_MARGIN * draft.copies * min(runs, RUNS_AT_ONCE) if draft.hold == "named" else VOTE_MEMBERS
+    share_micro = int(draft.budget_micro / shares)
     return dataclasses.replace(draft, budget_micro=MicroCredits(max(1, share_micro)))
 
 
 def count_jobs_max(pool: Pool, runs: int) -> int:
     """Return the number of jobs that the default budget allows: each copy twice, and the disputes."""
     operators = len(pool.operators)
-    return min(runs * operators, 2 * pool.copies * runs + operators * (pool.losses_max + 1))
+    return min(runs * operators, 2 * pool.copies * runs + operators * (pool.departures_max + 1))
 
 
 class ConfirmOdds(NamedTuple):
@@ -134,9 +140,9 @@ class ConfirmOdds(NamedTuple):
             operators=operators,
             colluders=colluders,
             wrong_runs_max=bound_wrong_results(pool, colluders, runs),
-            thin_wrong_runs_max=bound_wrong_results(pool, colluders, runs, pool.losses_max),
+            thin_wrong_runs_max=bound_wrong_results(pool, colluders, runs, pool.departures_max),
             any_wrong_ppb=ceil(PARTS * compute_risk(pool, colluders)),
-            thin_any_wrong_ppb=ceil(PARTS * compute_risk(pool, colluders, lost=pool.losses_max)),
+            thin_any_wrong_ppb=ceil(PARTS * compute_risk(pool, colluders, lost=pool.departures_max)),
             dispute_readers=pool.majority,
         )
 

@@ -12,10 +12,11 @@ import msgspec
 
 from quorate import errors
 from quorate.client import wall_clock
-from quorate.client.batches.confirm_terms import PRICE_MARGIN
+from quorate.client.batches.confirm_terms import add_price_margin
 from quorate.client.batches.copy_store import CopyStore, OpenCopy
 from quorate.client.blocking import Quorate
 from quorate.client.draft import Draft
+from quorate.client.results.result_diff import run_differences
 from quorate.crypto.digests import digest
 from quorate.execute.kinds import kind_of
 from quorate.market.pricing import MEGA_FUEL
@@ -87,12 +88,13 @@ class Confirmer:
 
     def add(self, name: str, fitted: Draft, most_micro: int) -> None:
         """Add a run whose program and limits are chosen, and that was quoted at `most_micro`. Its clock starts now."""
+        most_micro = add_price_margin(most_micro)
         draft = dataclasses.replace(
             fitted,
             copies=0,
             listed_name=name_copy(fitted.listed_name),
             started_ms=fitted.started_ms or Millis(wall_clock.now_ms()),
-            budget_micro=MicroCredits(PRICE_MARGIN * max(1, most_micro)),
+            budget_micro=MicroCredits(most_micro),
             choices=(),
             is_placed=True,
             needs_fit=False,
@@ -196,7 +198,7 @@ class Confirmer:
             job = self.compute.submit(dataclasses.replace(draft, demands=demands), copy.key)
         except REFUSALS as error:
             self._pause(copy.operator, error.message)
-            self.state.lose(copy.name, copy.operator, was_paid=False)
+            self.state.lose(copy.name, copy.operator)
             self._forget(copy)
             return
         self.open[copy.key] = copy._replace(job=job)
@@ -216,22 +218,27 @@ class Confirmer:
         if copy.name in self.state.runs:
             if claim := self._read_claim(copy, view):
                 self._pauses.pop(copy.operator, None)
-                self.state.deliver(copy.name, claim)
+                is_crash = not claim.has_output and claim.outcome != LIMIT
+                if not (is_crash and self.state.retry(copy.name, copy.operator, claim.fuel)):
+                    self.state.deliver(copy.name, claim)
             elif view.state != "cancelled":
                 self._pause(copy.operator, view.detail)
-                was_paid = view.paid_micro > self.state.pool.operators[copy.operator].base_micro
-                self.state.lose(copy.name, copy.operator, was_paid=was_paid)
+                self.state.lose(copy.name, copy.operator, self._compute_paid_fuel(copy, view))
         self.store.save(self.state, paid=[(view.job, view.paid_micro)])
         self.paid_micro += view.paid_micro
         del self.open[copy.key]
+
+    def _compute_paid_fuel(self, copy: OpenCopy, view: JobView) -> int:
+        """Return the fuel that the job's price would buy at the operator's quoted prices."""
+        prices = self.state.pool.operators[copy.operator]
+        return max(0, view.paid_micro - prices.base_micro) * MEGA_FUEL // max(1, prices.per_mega_fuel_micro)
 
     def _read_claim(self, copy: OpenCopy, view: JobView) -> Claim | None:
         """Return what the job's provider claims, or None if it has delivered nothing that could be compared.
 
         A result lists its large files by their digests, so they are not downloaded.
         """
-        prices = self.state.pool.operators[copy.operator]
-        fuel = max(0, view.paid_micro - prices.base_micro) * MEGA_FUEL // max(1, prices.per_mega_fuel_micro)
+        fuel = self._compute_paid_fuel(copy, view)
         if not view.has_result:
             if not self._has_reported_failure(view):
                 return None
@@ -271,6 +278,15 @@ class Confirmer:
         if self.open or not state.unconfirmed or self.ready.difference(self._pauses):
             return ""
         return "providers: none of the quoted operators can take a job"
+
+    def describe_difference(self, name: str) -> str:
+        """Say how two results of a disputed run differ, or return "" if that cannot be found."""
+        claims = {claim.outcome: claim for claim in self.state.runs[name].claims if claim.has_output}
+        with contextlib.suppress(ValueError, *UNREADABLE, errors.UnknownJob):
+            one, other = (self.compute.result(claim.job) for claim in list(claims.values())[:2])
+            if not (one.large_files() or other.large_files()):
+                return next((found.said for found in run_differences(*one.elements(), *other.elements())), "")
+        return ""
 
     def report_outvoted(self) -> None:
         """Tell the node of the operators that a majority has outvoted on a result. Call this once all is confirmed."""

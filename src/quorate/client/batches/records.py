@@ -39,6 +39,8 @@ if TYPE_CHECKING:
 ID_CHARACTERS = 8
 DATABASE = "batch.sqlite"
 ENVIRONMENT_FILE = "environment.json"
+CONFIRMED_ORDER = "confirmed order"
+"""Under its usual name, release 0.7 would read such an order too, and run each job once without any check."""
 BUSY_S = 60
 ESTIMATE_RUNS_MIN = 5
 """The end of a batch is estimated only after this many runs have ended."""
@@ -256,9 +258,11 @@ class BatchProgress(msgspec.Struct, frozen=True, kw_only=True):
 
     def name_state(self, run: BatchRun) -> str:
         """Return the word for the state of one of the runs."""
+        if run.state == "failed" and self.is_provisional:
+            return "provisionally failed"
         if run.state != "done" or self.confirmation is None:
             return run.state
-        state = "provisional" if self.is_provisional else "confirmed"
+        state = self.confirmation.done_word
         return f"{state}, corrected" if run.file in self.confirmation.corrected else state
 
 
@@ -305,21 +309,24 @@ class Batch:
             database.executescript(SCHEMA)
             database.execute("DELETE FROM runs")
             database.executemany("INSERT INTO runs VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)", runs)
-            facts = [("order", msgspec.json.encode(order)), ("activity", msgspec.json.encode(activity))]
+            facts = [
+                (CONFIRMED_ORDER if order.confirm else "order", msgspec.json.encode(order)),
+                ("activity", msgspec.json.encode(activity)),
+            ]
             if sweep:
                 facts.append(("sweep", msgspec.json.encode(sweep)))
             database.executemany("REPLACE INTO facts VALUES (?, ?)", facts)
 
-    def _read_fact(self, name: str, kind: type[_Fact]) -> _Fact:
+    def _read_fact(self, name: str, kind: type[_Fact], other: str = "") -> _Fact:
         with self.transaction() as database:
-            row = database.execute("SELECT json FROM facts WHERE name = ?", (name,)).fetchone()
+            row = database.execute("SELECT json FROM facts WHERE name IN (?, ?)", (name, other)).fetchone()
         try:
             return msgspec.json.decode(row[0] if row else b"", type=kind)
         except msgspec.DecodeError:
             raise self._explain_damage(f"its {name} is damaged") from None
 
     def read_order(self) -> BatchOrder:
-        return self._read_fact("order", BatchOrder)
+        return self._read_fact("order", BatchOrder, CONFIRMED_ORDER)
 
     def read_sweep(self) -> Sweep:
         """Return the seeds or the rows, in the order of the runs. Only batches of those kinds have them."""
@@ -334,6 +341,9 @@ class Batch:
         if (after := msgspec.structs.replace(before, **changes)) != before:
             with self.transaction() as database:
                 database.execute("REPLACE INTO facts VALUES ('activity', ?)", (msgspec.json.encode(after),))
+        if after.state not in UNDER_WAY and before.state in UNDER_WAY:
+            with self.transaction() as database:  # the copies of a confirmed run are no longer under way
+                database.execute("UPDATE runs SET state = 'waiting' WHERE state = 'running' AND key = ''")
         if after.state not in UNDER_WAY:  # it may have secrets, and the next start stores it again
             (self.folder / ENVIRONMENT_FILE).unlink(missing_ok=True)
 

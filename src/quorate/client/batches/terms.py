@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TypedDict
 
-from quorate.client.batches.confirm_terms import ConfirmTerms, count_jobs_max
+from quorate.client.batches.confirm_terms import ConfirmTerms, add_price_margin, count_jobs_max
 from quorate.client.drafting.defaults import Fitted
 from quorate.model.demands import Proof
 from quorate.model.responses.views import Quote
@@ -34,6 +34,7 @@ def compute_batch_most_micro(
     jobs = runs * SEGMENTS_DEFAULT if are_chains else runs
     if confirm:
         jobs = count_jobs_max(confirm.pool, jobs)
+        run_most_micro = add_price_margin(run_most_micro)
     return (jobs + REDRAWS_MAX) * run_most_micro if runs else 0
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
+from quorate.client.batches.copy_store import CopyStore
 from quorate.client.batches.records import Batch
 from quorate.client.chains.store import Chain
 
@@ -23,7 +24,10 @@ class SegmentView(msgspec.Struct, frozen=True):
 def list_segments(batch: Batch, limit: int) -> list[SegmentView]:
     """Return the latest `limit` segments of the batch's only chain, oldest first."""
     (run,) = batch.list_runs()
-    payments = batch.read_payments()
+    payments = dict(batch.read_payments())
+    for confirmed in CopyStore(batch).read_runs().values():  # a segment costs what all of its copies do
+        jobs = [claim.job for claim in confirmed.claims]
+        payments |= dict.fromkeys(jobs, sum(payments.get(job, 0) for job in jobs))
     alone = "confirmed" if batch.read_order().confirm else "unchecked"
     rows = Chain(batch, run.digest).list_latest(limit)
     views = [

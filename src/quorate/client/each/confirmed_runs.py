@@ -39,8 +39,12 @@ DOWNLOAD_WAIT_S = 3600
 """How long the operators of a confirmed result get to deliver its files, before a further one runs the job."""
 DOWNLOAD_PAUSE_S = 30
 UNDELIVERED = (*UNREADABLE, UndeliveredResultError)
-RESTART = "choose a vote with --proof quorum, or remove the cause and add --force; both run everything again"
+RESTART = "correct the program, choose a vote with --proof quorum, or add --force; each runs everything again"
 RESUME = "run the same command again to wait longer"
+FIXES = {
+    BatchKind.JOB: ("correct the program, or choose a vote with --proof quorum", "run it again when they are back"),
+    BatchKind.CALLS: ('correct the function, or choose a vote with proof="quorum"', "start it again to wait longer"),
+}
 
 
 def feed_confirmed_batch(compute: Quorate, batch: Batch, work: RunWork, is_wanted: Callable[[], bool]) -> None:
@@ -82,6 +86,7 @@ class ConfirmedRuns:
         self._held_by = ""
         self._failed_downloads: dict[str, tuple[float, float]] = {}
         """When the files of a run first could not be had, and when they were last tried."""
+        self._withholders: set[str] = set()
         self._places: dict[str, int] = {}
         self._unsaved: dict[str, None] = {}
         self._waiting = deque(self._restore())
@@ -183,8 +188,9 @@ class ConfirmedRuns:
         if saved and saved.outcome != claims[0].outcome and run.file not in self._progress.corrected:
             self._record_progress(corrected=(*self._progress.corrected, run.file))
         is_saved = saved is not None and saved.outcome == claims[0].outcome and run.state in ("done", "failed")
-        # After a kill, a chain must get the same copy again. Otherwise prefer the operators that are online.
-        claims.sort(key=lambda claim: (claim.job != run.job, claim.operator not in self._confirmer.ready))
+        # After a kill, a chain must get the same copy again. Otherwise prefer operators that are online and deliver.
+        willing = self._confirmer.ready - self._withholders
+        claims.sort(key=lambda claim: (claim.job != run.job, claim.operator not in willing))
         if is_saved or any(self._accept(name, claim) for claim in claims):
             self._close_copies(name)
             self._failed_downloads.pop(name, None)
@@ -220,6 +226,7 @@ class ConfirmedRuns:
             else:
                 self._fail(started, failure or explain_claim(claim))
         except (*UNDELIVERED, errors.UnknownJob):
+            self._withholders.add(claim.operator)
             return False
         except LACKING_FILES as error:
             self._fail(started, error)
@@ -251,6 +258,7 @@ class ConfirmedRuns:
     def _record_progress(self, **changes: object) -> None:
         state = self._state
         changes["repeating"] = sum(name in self._used for name in state.unconfirmed)
+        changes["removed"] = sum(name not in self._places for name in state.unconfirmed)
         changes["dropped"] = dict(state.standing.dropped)
         if state.standing.outvoted and self._counted_micro != self._confirmer.paid_micro:  # this reads all runs
             self._counted_micro = self._confirmer.paid_micro
@@ -262,11 +270,9 @@ class ConfirmedRuns:
     def _find_error(self) -> errors.QuorateError | None:
         if stop := self._state.standing.stop:
             run = self._runs[self._places[stop.subject]].file if stop.subject in self._places else "an earlier input"
-            if self._order.kind in (BatchKind.JOB, BatchKind.CALLS):
-                vote = "proof quorum" if self._order.kind is BatchKind.CALLS else "--proof quorum"
-                resume = RESUME if self._order.kind is BatchKind.CALLS else "run it again when they are back"
-                return explain_stop(self._state.standing, run, f"choose a vote with {vote}", resume)
-            return explain_stop(self._state.standing, run, RESTART, RESUME)
+            restart, resume = FIXES.get(self._order.kind, (RESTART, RESUME))
+            difference = self._confirmer.describe_difference(stop.subject) if stop.is_permanent else ""
+            return explain_stop(self._state.standing, run, restart, resume, difference)
         if shortage := self._confirmer.shortage:
             shortage.fix = "run the same command with a higher --budget, which includes what is spent"
             if shortage.field == "balance":

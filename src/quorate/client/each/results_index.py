@@ -113,14 +113,16 @@ def write_batch_index(batch: Batch, *, is_final: bool = False) -> Path | None:
         for name, confirmed in CopyStore(batch).read_runs().items():  # the name of a segment begins with its run's
             segments.setdefault(name.split()[0], []).extend(claim.job for claim in confirmed.claims)
     confirmation = batch.read_confirmation(order, batch.read_activity())
-    done = "provisional" if confirmation and confirmation.provisional and not is_final else "done"
+    states = {"done": "done", "failed": "failed"}
+    if confirmation and confirmation.provisional and not is_final:
+        states = {"done": "provisional", "failed": "provisionally failed"}
     sharers = Counter(run.job for run in runs)
     rows = []
     for run, folder in zip(runs, list_result_folders(batch), strict=True):
         jobs = {run.job, *segments.get(run.digest, ())}
         shares = [payments[job] // max(1, sharers[job]) for job in jobs if job in payments]
         error = run.read_error()
-        state = {"done": done, "failed": "failed"}.get(run.state, "not done")
+        state = states.get(run.state, "not done")
         cells = sweep.runs[run.place].cells if sweep else ()
         paid_micro = sum(shares) if shares else None
         rows.append(IndexRow(run.file, state, folder, paid_micro, cells, run.job, error.message if error else ""))

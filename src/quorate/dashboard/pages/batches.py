@@ -126,8 +126,9 @@ def _format_options(options: Mapping[str, Any]) -> str:
 
 
 def _describe(progress: BatchProgress) -> Headline:
-    done = "done" if progress.confirmation is None else "provisional" if progress.is_provisional else "confirmed"
-    so_far = f"{progress.done:,} of {plural(progress.runs, 'run')} {done}"
+    so_far = f"{progress.done:,} of {plural(progress.runs, 'run')} done"
+    if progress.confirmation and progress.done:
+        so_far += f" ({progress.confirmation.done_word})"
     if progress.failed:
         so_far += f", {progress.failed:,} failed"
     again = "Submit it again in the same way to run only what is missing."

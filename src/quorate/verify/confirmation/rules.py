@@ -29,8 +29,10 @@ EXACT_BILL_FACTOR = 1.5
 """Counted fuel does not differ, but an operator may change its prices. With 2, doubled bills would pass."""
 BILL_FUEL_MIN = 500 * FUEL_PER_CPU_MS
 """A lower bill counts as this much, because the time of a short run is mostly noise."""
-LOSSES_MAX = 3
-"""An operator is dropped if it is paid for this many more jobs without a claim than it has matching results."""
+UNDELIVERED_MIN = 3
+UNDELIVERED_SHARE = 1 / 4
+"""An operator is dropped once it was paid for that many jobs without a claim, if they have cost more than this share
+of its matching results. Honest machines lose some jobs when they are switched off."""
 UNCHECKED_PER_PLACE = 3
 """An operator gets no first copy while this many claims for each of its places wait for others."""
 
@@ -61,8 +63,8 @@ class Confirmations:
         self._review(key)
 
     def remove(self, key: str) -> bool:
-        """Forget a run that is no longer wanted, unless it has a difference: that must still expose its liar."""
-        if key == self.standing.dispute or (key in self.unconfirmed and self._is_disputed(self.runs[key])):
+        """Forget a run that is no longer wanted, unless a claim awaits confirmation: it may be a lost gamble."""
+        if key in self.unconfirmed and self._list_standing(self.runs[key]):
             return False
         self._withdraw(key, list(self.runs[key].asked))
         del self.runs[key]
@@ -74,17 +76,37 @@ class Confirmations:
         run = self.runs.get(key)
         if run is None or claim.operator not in run.asked:
             return
-        run.claims.append(msgspec.structs.replace(claim, drawn_after=run.asked[claim.operator].drawn_after))
+        crash_fuel = run.retried.get(claim.operator, 0)
+        fuel = claim.fuel if claim.has_output else max(claim.fuel, crash_fuel)
+        run.claims.append(msgspec.structs.replace(claim, fuel=fuel, drawn_after=run.asked[claim.operator].drawn_after))
         self._withdraw(key, [claim.operator])
         claims = self._list_standing(run)
         if len(claims) > 1 and claim.has_output and not self._is_disputed(run):
             for matched in claims if len(claims) == 2 else [claim]:
-                self.standing.matches[matched.operator] = self.standing.matches.get(matched.operator, 0) + 1
+                _add(self.standing.matches, matched.operator, 1)
+                _add(self.standing.matched_fuel, matched.operator, matched.fuel)
         if key == self.standing.dispute:
-            self.standing.dispute_due_ms = self.standing.clock_ms + WAIT_MS + run.run_ms
+            self.standing.dispute_left_ms = WAIT_MS + run.run_ms
         self._review(key)
+        if claim.has_output:
+            self._charge_undelivered(claim.operator, crash_fuel)
 
-    def lose(self, key: str, name: str, *, was_paid: bool) -> None:
+    def retry(self, key: str, name: str, paid_fuel: int) -> bool:
+        """Ask an operator again that has reported a crash, and return False instead if this is its second on the run.
+
+        An honest machine may have run out of memory. Nobody is drawn meanwhile, so a liar learns nothing by it.
+        """
+        run = self.runs.get(key)
+        if run is None or name not in run.asked or name in run.retried:
+            return False
+        run.retried[name] = paid_fuel
+        request = run.asked[name]
+        if request.due_ms is None and key != self.standing.dispute:
+            run.asked[name] = Request(self.standing.clock_ms + WAIT_MS + run.run_ms, request.drawn_after)
+        self.changed.add(key)
+        return True
+
+    def lose(self, key: str, name: str, paid_fuel: int = 0) -> None:
         """Record that a copy has ended without a claim. An operator that was drawn to confirm is asked again."""
         run = self.runs.get(key)
         if run is None or name not in run.asked:
@@ -93,20 +115,30 @@ class Confirmations:
             self._passes[name] += name not in run.passed
             run.passed = [*(other for other in run.passed if other != name), name]
             self._withdraw(key, [name])
-        if was_paid:
-            self.standing.losses[name] = self.standing.losses.get(name, 0) + 1
-            if self.standing.losses[name] >= LOSSES_MAX + self.standing.matches.get(name, 0):
+        self._charge_undelivered(name, paid_fuel)
+
+    def _charge_undelivered(self, name: str, paid_fuel: int) -> None:
+        standing = self.standing
+        if paid_fuel:
+            count = _add(standing.undelivered, name, 1)
+            fuel = _add(standing.undelivered_fuel, name, paid_fuel)
+            if count >= UNDELIVERED_MIN and fuel > UNDELIVERED_SHARE * standing.matched_fuel.get(name, 0):
                 self._drop(name, "undelivered")
 
     def pass_time(self, elapsed_ms: int) -> None:
         standing = self.standing
+        if standing.dispute is not None:
+            # The parties to a dispute get fewer jobs. If their deadlines ran meanwhile, colluders could prolong
+            # disputes until an honest operator that was drawn to check them is dropped.
+            standing.dispute_left_ms -= elapsed_ms
+            if standing.dispute_left_ms < 0:
+                standing.stop = standing.stop or Stop("unanswered", standing.dispute)
+            return
         standing.clock_ms += elapsed_ms
         requests = [item for key in self.unconfirmed for item in self.runs[key].asked.items()]
         for name, request in requests:
             if request.due_ms is not None and request.due_ms < standing.clock_ms:
                 self._drop(name, "absent")
-        if standing.dispute is not None and standing.dispute_due_ms < standing.clock_ms:
-            self._decide(standing.dispute, is_overdue=True)
 
     def ask_one_more(self, key: str) -> bool:
         """Ask for another copy of a confirmed run whose files nobody delivers. Return False if nobody is left."""
@@ -123,7 +155,7 @@ class Confirmations:
         standing = self.standing
         if standing.stop and not standing.stop.is_permanent:
             standing.stop = None
-            standing.dispute_due_ms += WAIT_MS
+            standing.dispute_left_ms = WAIT_MS
             for key in self.unconfirmed:
                 asked = self.runs[key].asked
                 for name, request in asked.items():
@@ -239,7 +271,7 @@ class Confirmations:
             if key is None:
                 return []
             standing.dispute = key
-            standing.dispute_due_ms = standing.clock_ms + WAIT_MS + self.runs[key].run_ms
+            standing.dispute_left_ms = WAIT_MS + self.runs[key].run_ms
             self._decide(key)
             return [] if standing.stop else self._plan_dispute(ready, running)
         key = standing.dispute
@@ -283,11 +315,11 @@ class Confirmations:
 
     def _list_accused(self, run: Run, claims: Sequence[Claim]) -> list[Claim]:
         billed = (claim for claim in claims if claim.operator not in self.standing.dropped)
-        return [claim for claim in billed if any(self._exceeds(run, claim, other) for other in claims)]
+        accusers = [claim for claim in claims if claim.operator not in self.standing.low_billers]
+        return [claim for claim in billed if any(self._exceeds(run, claim, other) for other in accusers)]
 
     def _exceeds(self, run: Run, claim: Claim, other: Claim) -> bool:
-        factor = max(_find_bill_factor(run), self.standing.tolerance.get(other.operator, 0))
-        return claim.fuel > factor * max(other.fuel, BILL_FUEL_MIN)
+        return claim.fuel > _find_bill_factor(run) * max(other.fuel, BILL_FUEL_MIN)
 
     def _review_all(self) -> None:
         for key in self.runs:
@@ -316,7 +348,8 @@ class Confirmations:
             if not (free := [name for name in self._list_active() if name in unheard and name not in run.asked]):
                 return  # two thirds of all operators have a place, which is more than a dispute needs
             name = self._draw(key, free)
-            turns = 1 + self._owed[name] // self.pool.operators[name].slots
+            at_once = min(self.pool.operators[name].slots, 1 + self.standing.matches.get(name, 0))
+            turns = 1 + self._owed[name] // at_once
             self._ask(key, name, Request(self.standing.clock_ms + WAIT_MS + turns * run.run_ms, len(run.claims)))
             self.standing.draws += 1
             run.first_draw = run.first_draw or self.standing.draws
@@ -353,11 +386,15 @@ class Confirmations:
         return max((count for count in missing if count <= len(self._list_unheard(run))), default=0)
 
     def _count_missing_witnesses(self, run: Run, claim: Claim, right: Sequence[Claim]) -> int:
-        """An overcharger is far above a majority, so that colluders cannot frame an operator with low bills."""
-        limit = claim.fuel / _find_bill_factor(run)
-        return max(0, self.pool.majority - sum(max(other.fuel, BILL_FUEL_MIN) < limit for other in right))
+        """An overcharger is far above a majority, so that colluders cannot frame an operator with low bills.
 
-    def _decide(self, key: str, *, is_overdue: bool = False) -> None:
+        Operators with a wrong result count towards it. They collude, so the rest still includes an honest one.
+        """
+        wrong = self.standing.outvoted.keys() | {one.operator for one in run.claims if one.outcome != claim.outcome}
+        witnesses = sum(self._exceeds(run, claim, other) for other in right)
+        return max(0, self.pool.majority - len(wrong) - witnesses)
+
+    def _decide(self, key: str) -> None:
         """End the dispute if it is decided, and stop if it cannot be."""
         standing = self.standing
         run = self.runs[key]
@@ -365,9 +402,7 @@ class Confirmations:
         outcome, votes = Counter(claim.outcome for claim in claims).most_common(1)[0]
         if votes + len(self._list_unheard(run)) < self.pool.majority:
             standing.stop = Stop("split", key)
-        elif votes < self.pool.majority and is_overdue:
-            standing.stop = standing.stop or Stop("unanswered", key)
-        if votes < self.pool.majority or (self._count_missing(run) and not is_overdue):
+        if self._count_missing(run):
             return
         standing.dispute = None
         run.final_outcome = outcome
@@ -376,7 +411,7 @@ class Confirmations:
         self.changed.add(key)
         standing.outvoted |= {claim.operator: key for claim in claims if claim.outcome != outcome}
         self._judge_bills(run)
-        if len(self.pool.operators) - len(self._list_active()) > self.pool.losses_max:
+        if len(self.pool.operators) - len(self._list_active()) > self.pool.departures_max:
             standing.stop = Stop("outvoted", key)
         self._replace_lost_operators()
 
@@ -385,18 +420,20 @@ class Confirmations:
         for claim in self._list_accused(run, right):
             if not self._count_missing_witnesses(run, claim, right):
                 self._drop(claim.operator, "overcharged")
-        # The other accusers bill less than most do. Otherwise they would cause a dispute on each of their runs.
-        for claim in self._list_accused(run, right):
-            for other in right:
-                if self._exceeds(run, claim, other):
-                    self.standing.tolerance[other.operator] = 2 * claim.fuel // max(other.fuel, BILL_FUEL_MIN)
+        acquitted = [
+            claim for claim in self._list_accused(run, right) if self._count_missing_witnesses(run, claim, right)
+        ]
+        for other in right:
+            is_accuser = any(self._exceeds(run, claim, other) for claim in acquitted)
+            if is_accuser and other.operator not in self.standing.low_billers:
+                self.standing.low_billers.append(other.operator)
 
     def _drop(self, name: str, cause: Cause) -> None:
         standing = self.standing
         active = self._list_active()
         if name not in active:
             return
-        if len(self.pool.operators) - len(active) >= self.pool.losses_max:
+        if len(self.pool.operators) - len(active) >= self.pool.departures_max:
             standing.stop = standing.stop or Stop("dropped", name)
             return
         standing.dropped[name] = cause
@@ -407,6 +444,11 @@ class Confirmations:
         for key in self.unconfirmed:
             self._withdraw(key, [name for name in self.runs[key].asked if name not in active])
         self._review_all()
+
+
+def _add(counts: dict[str, int], name: str, amount: int) -> int:
+    counts[name] = counts.get(name, 0) + amount
+    return counts[name]
 
 
 def _find_bill_factor(run: Run) -> float:

@@ -45,7 +45,7 @@ class Pool(msgspec.Struct, frozen=True):
         return len(self.operators) // 2 + 1
 
     @property
-    def losses_max(self) -> int:
+    def departures_max(self) -> int:
         """How many operators may be outvoted or dropped."""
         return len(self.operators) // 3
 
@@ -77,7 +77,8 @@ class Run(msgspec.Struct):
     """One run of a program, which may take `run_ms`. If `has_exact_fuel`, honest operators bill the same work.
 
     Its `number` keeps a run that is added again from getting the draws that it had before.
-    `passed` has the operators that were free to deliver a copy, and did not. `first_draw` and `last_draw` place its
+    `passed` has the operators that were free to deliver a copy, and did not. Those in `retried` have reported one
+    crash that did not count, and were paid that fuel for it. `first_draw` and `last_draw` place its
     confirmations among those of all runs. A run with a `final_outcome` is never confirmed again.
     """
 
@@ -86,6 +87,7 @@ class Run(msgspec.Struct):
     claims: list[Claim] = []
     asked: dict[str, Request] = {}
     passed: list[str] = []
+    retried: dict[str, int] = {}
     number: int = 0
     draws: int = 0
     first_draw: int = 0
@@ -113,8 +115,9 @@ class Standing(msgspec.Struct):
     """What holds for all runs. `secret` seeds the draws, and `clock_ms` counts only time that operators could use.
 
     `outvoted` names the run on which each such operator was wrong. `matches` counts the results on which an operator
-    has agreed with another, and `losses` the jobs for which it was paid without a claim. `tolerance` has the factor by
-    which a bill must exceed that of this operator to be disputed, if that is not the usual one.
+    has agreed with another, and `undelivered` the jobs for which it was paid without a claim. `matched_fuel` and
+    `undelivered_fuel` are what it has billed for those. The `low_billers` have accused another operator in vain, so
+    their bills cause no further dispute. The current `dispute` may wait for another `dispute_left_ms`.
     """
 
     pool: Pool
@@ -125,8 +128,10 @@ class Standing(msgspec.Struct):
     outvoted: dict[str, str] = {}
     dropped: dict[str, Cause] = {}
     matches: dict[str, int] = {}
-    losses: dict[str, int] = {}
-    tolerance: dict[str, int] = {}
+    matched_fuel: dict[str, int] = {}
+    undelivered: dict[str, int] = {}
+    undelivered_fuel: dict[str, int] = {}
+    low_billers: list[str] = []
     dispute: str | None = None
-    dispute_due_ms: int = 0
+    dispute_left_ms: int = 0
     stop: Stop | None = None
