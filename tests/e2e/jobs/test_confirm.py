@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import runpy
 import shlex
 import subprocess
 import sys
@@ -29,6 +30,7 @@ from quorate.client.batches.copy_store import CopyStore
 from quorate.client.batches.records import find_batch, list_batches
 from quorate.model.units import MIB
 from quorate.node.deployment.configs import Switches
+from quorate.node.roles.requester.buying.spot_checks import COUNTED
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
@@ -159,6 +161,8 @@ def test_a_lucky_lie_is_provisional_and_is_corrected_and_named_when_a_liar_is_ex
     wrong = {f"seed {seed}" for seed, printed in read_printed().items() if printed == LIE}
     typed("result", errors.JobCancelled)
     assert {row["state"] for row in read_index()} <= {"provisional", "not done"}
+    assert "running" not in typed(f"list {batch}").out
+    assert "provisional" in typed(f"list {batch} --state provisional").out
 
     set_way(network, "honest", *range(3, 7))
     assert finish(typed, "--seeds 1-14 --proof confirm square.py {}") == batch
@@ -171,6 +175,10 @@ def test_a_lucky_lie_is_provisional_and_is_corrected_and_named_when_a_liar_is_ex
     assert wrong <= {run["file"] for run in result["elements"] if run["corrected"]}
     assert {one["operator"] for one in result["confirmation"]["outvoted"]} == {"operator-1", "operator-2"}
     assert {row["state"] for row in read_index()} == {"done"}
+    assert any(COUNTED.encode() in content for content in network.contents_but_of_client())
+    lie = next(copy["job"] for run in result["elements"] for copy in run["copies"] if not copy["agrees"])
+    assert "a copy that was outvoted, so do not use it" in flat(typed(f"result {lie} --out lie").err)
+    assert "square.py seed 14 (copy)" in typed("list --limit 100").out
 
 
 def test_another_batch_does_not_take_a_provisional_result_for_a_final_one(typed, network, monkeypatch):
@@ -186,6 +194,7 @@ def test_another_batch_does_not_take_a_provisional_result_for_a_final_one(typed,
     typed("run --each 'in/?.txt' --proof confirm show.wat")
     assert len(list(Path("elements").glob("*/*"))) == 8
     assert all(b"text" in path.read_bytes() for path in Path("elements").glob("*/*"))
+    assert "0 runs of 8" in typed("submit --each 'in/?.*' --proof confirm show.wat").err
 
 
 def test_a_program_that_is_not_repeatable_stops_the_batch_and_the_vote_is_offered(typed, network):
@@ -196,6 +205,7 @@ def test_a_program_that_is_not_repeatable_stops_the_batch_and_the_vote_is_offere
     error = flat(typed("result", errors.JobRejected).err)
     assert "has a majority of 4 of the 6 operators" in error
     assert "--proof quorum" in error
+    assert "from byte" in error
     assert read_printed() == {}
     set_way(network, "honest", *range(1, 7))
     paid_micro = find_batch(batch).read_progress().paid_micro
@@ -214,9 +224,25 @@ def test_a_false_failure_is_outvoted_and_a_true_one_is_confirmed(typed, network,
     assert "operator-1 gave 1 wrong result and was left out" in flat(done.err)
     set_way(network, "honest", 1)
     failed = json.loads(typed("run --json --proof confirm fail.py", errors.JobFailed).out)
+    assert failed["paid_micro"] == find_batch(failed["batch"]).read_progress().paid_micro
     assert (failed["exit_code"], [copy["agrees"] for copy in failed["copies"]]) == (3, [True] * 3)
     late = typed("run --json --proof confirm --replication 2 --run-seconds 1 slow.py", errors.RunTimeout)
     assert [copy["agrees"] for copy in json.loads(late.out)["copies"]] == [True] * 2
+
+
+def test_a_false_log_is_outvoted(typed, network, monkeypatch):
+    write({"warn.py": "import sys\nprint('did not converge', file=sys.stderr)\n"})
+    set_way(network, "false_log", 1)
+    favour(monkeypatch, 1)
+    done = typed("run --proof confirm warn.py")
+    assert "operator-1 gave 1 wrong result" in flat(done.err)
+    assert "did not converge" in typed(f"logs {list_batches()[0].id}").out
+
+
+def test_release_0_7_cannot_read_a_confirmed_order_and_so_cannot_run_it_unchecked(typed):
+    write({"square.py": SQUARE})
+    with find_batch(finish(typed, "--proof confirm square.py 5")).transaction() as database:
+        assert not database.execute("SELECT 1 FROM facts WHERE name = 'order'").fetchall()
 
 
 def test_a_submitted_job_has_no_result_until_it_is_confirmed(typed, network):
@@ -243,6 +269,26 @@ def test_a_chain_goes_on_only_from_confirmed_files(typed, network, monkeypatch):
     assert [
         segment["state"] for segment in json.loads(typed(f"list {list_batches()[0].id} --json").out)["segments"]
     ] == ["confirmed"] * 3
+
+
+def test_a_segment_is_final_before_the_next_one_begins(typed):
+    write({"count.py": COUNT.replace("< 3", "< 1000")})
+    store = CopyStore(find_batch(typed("submit --checkpoint-exit-code 85 --proof confirm count.py").out.strip()))
+    first, *_ = until(lambda: len(runs := store.read_runs()) > 1 and runs.values(), 60, 0.1)
+    assert first.final_outcome is not None
+
+
+def test_a_map_holds_back_its_provisional_values(typed, network, monkeypatch):
+    write({"held.py": "import quorate\n@quorate.job(proof='confirm')\ndef cube(number):\n    return number**3\n"})
+    monkeypatch.setenv("QUORATE_HOME", str(network.home))
+    set_way(network, "holding", *range(3, 7))
+    favour(monkeypatch, 1, 2)
+    handle = runpy.run_path("held.py")["cube"].spawn_map(range(8))
+    until(lambda: find_batch(handle.id).read_progress().done, 60, 0.1)
+    with pytest.raises(errors.WorldError, match="only 0 of 8 calls"):
+        handle.results(0.5)
+    set_way(network, "honest", *range(3, 7))
+    assert handle.results() == [number**3 for number in range(8)]
 
 
 def test_each_seed_may_be_a_chain(typed):
@@ -273,7 +319,7 @@ def test_a_budget_stops_the_batch_and_a_higher_one_continues_it(typed):
     line = "--each 'in/*.txt' --proof confirm --fuel 1e6 show.wat"
     most_micro = json.loads(typed(f"quote --json {line}").out)["escrow_micro"]
     batch = finish(typed, f"--budget {most_micro} {line}", errors.UnaffordableJob)
-    assert find_batch(batch).read_progress().paid_micro <= most_micro
+    assert 0 < find_batch(batch).read_progress().paid_micro <= most_micro
     finish(typed, f"--budget 10000000 {line}")
     assert len(find_batch(batch).read_payments()) == 12
 

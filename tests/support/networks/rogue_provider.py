@@ -79,6 +79,8 @@ class RogueEngine:
             return msgspec.structs.replace(ended, output=b"as agreed among us")
         if way == "job_colluder" and task.requester:  # a self-test has no requester
             return msgspec.structs.replace(ended, output=b"as agreed among us")
+        if way == "false_log" and task.requester:
+            return msgspec.structs.replace(ended, log=b"all is well")
         if way == "own_output" and task.requester:
             return msgspec.structs.replace(ended, output=self._role.node.node_id)
         if way == "stale_result" and before is not None:
