@@ -31,7 +31,7 @@ class ExecutorSettings(ExecutorSettingsBase):
     proof: str = field(
         default="quorum",
         metadata={
-            "help": "How steps are checked: by a vote (quorum), or by copies at operators that are drawn later (confirm).",
+            "help": "How steps are checked: by a vote (quorum), or by copies that are drawn later (confirm).",
             "choices": ["quorum", "confirm"],
         },
     )
