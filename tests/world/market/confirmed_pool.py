@@ -33,7 +33,8 @@ from quorate.client.batches import confirmer
 from quorate.client.batches.confirm_terms import ConfirmOdds
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import TRUST
-from quorate.execute.engine import Execution, Task
+from quorate.execute.engine import Execution, Glimpse, Task
+from quorate.model.claim import FUEL_PER_CPU_MS
 from quorate.model.runs.trap import RunStatus
 from quorate.verify.confirmation import rules
 from quorate.verify.confirmation.state import BATCH_COPIES, Run
@@ -49,8 +50,8 @@ STRATEGIES = {
     "blocker": "they confirm honestly, so that they stay, but accept every first copy and never start it",
     "framer": "they bill almost nothing, deliver in heaps, and in the second half contradict honest results together",
 }
-HONEST_FUEL = 8 * rules.BILL_FUEL_MIN
-"""What a run bills. Beside a framer's bill, that looks like overcharging."""
+FUEL_PER_WORK_MS = FUEL_PER_CPU_MS // 3
+"""The fuel of a millisecond at speed 1. Beside a framer's bill, that of an honest run looks like overcharging."""
 BURST_LIES = 30
 HEAP_S = 2 * HOUR_S
 SEGMENT_MINUTES = 30
@@ -158,13 +159,19 @@ class Ring:
 
 
 class BillingMachine(Machine):
-    """An honest machine of `busy_pool.py`, whose bills are high enough to be compared."""
+    """An honest machine of `busy_pool.py`, which bills finished and lost runs by the work that it has done."""
+
+    def glimpse(self, task_id: bytes) -> Glimpse | None:
+        if task_id not in self._began:
+            return None
+        run_ms = int(1000 * (now_s() - self._began[task_id][0]))
+        return Glimpse(run_ms, fuel=int(run_ms * self._speed * FUEL_PER_WORK_MS))
 
     def _takes_ms(self, task: Task) -> int:
         return int(Guests._takes_ms(self, task) / self._speed)
 
     def said(self, given: bytes) -> Execution:
-        return replace(Guests.said(self, given), fuel_used=HONEST_FUEL)
+        return replace(Guests.said(self, given), fuel_used=1000 * int(given.split()[1]) * FUEL_PER_WORK_MS)
 
 
 class Colluder(BillingMachine):

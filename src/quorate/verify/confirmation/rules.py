@@ -32,7 +32,8 @@ BILL_FUEL_MIN = 500 * FUEL_PER_CPU_MS
 UNDELIVERED_MIN = 3
 UNDELIVERED_SHARE = 1 / 4
 """An operator is dropped once it was paid for that many jobs without a claim, if they have cost more than this share
-of its matching results. Honest machines lose some jobs when they are switched off."""
+of its matching results, plus one usual bill for each slot. An honest machine loses all its jobs when it is switched
+off, which may happen before it has many results."""
 UNCHECKED_PER_PLACE = 3
 """An operator gets no first copy while this many claims for each of its places wait for others."""
 
@@ -122,7 +123,9 @@ class Confirmations:
         if paid_fuel:
             count = _add(standing.undelivered, name, 1)
             fuel = _add(standing.undelivered_fuel, name, paid_fuel)
-            if count >= UNDELIVERED_MIN and fuel > UNDELIVERED_SHARE * standing.matched_fuel.get(name, 0):
+            matched = standing.matched_fuel.get(name, 0)
+            one_outage = self.pool.operators[name].slots * matched // max(1, standing.matches.get(name, 0))
+            if count >= UNDELIVERED_MIN and fuel > UNDELIVERED_SHARE * matched + one_outage:
                 self._drop(name, "undelivered")
 
     def pass_time(self, elapsed_ms: int) -> None:
