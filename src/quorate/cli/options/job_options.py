@@ -307,8 +307,8 @@ class JobOptions(TableOptions):
     """Use only providers whose processors are from one vendor, for a native script whose last digits depend on the
     processor."""
     replication: Annotated[int | None, Parameter(group=CHECKED), FOR_REPLICATION] = None
-    """How many providers run the job (default: 4, of which 3 must agree; 3 of 3 if only three fit). With --proof
-    confirm: the copies of each run (default: 2 in a batch, and 3 for a chain or a single job)."""
+    """How many providers run the job (default: 4, of which 3 must agree; 3 of 3 if only three fit; with --proof
+    confirm, 2 in a batch and else 3)."""
     proof: Annotated[Literal[ProofMethod, "confirm"] | None, Parameter(group=CHECKED, help=PROOF_HELP), FOR_PROOF] = (
         None
     )
