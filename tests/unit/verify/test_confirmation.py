@@ -253,6 +253,16 @@ def test_cheap_matches_do_not_pay_for_dear_jobs_without_a_claim_but_an_honest_sh
         assert state.standing.dropped == dropped
 
 
+def test_an_operator_that_loses_the_jobs_of_all_its_slots_once_stays():
+    state = begin(b=10**9)
+    run_first(state, "matched", "a")
+    play(state)
+    run_first(state, "run", "a")
+    for _ in range(3):
+        state.lose("run", "b", MINUTE_FUEL * 2 // 3)
+    assert not state.standing.dropped
+
+
 def test_a_crash_counts_only_when_its_operator_repeats_it_and_no_draw_comes_between():
     state = begin()
     state.add("run", Run(HOUR_MS))
