@@ -177,7 +177,7 @@ def find_owner(batches: Iterable[Batch], job: str) -> Batch | None:
     """Return the batch of this copy, even if its feeder has submitted the job and has not stored its id yet."""
     for batch in batches:
         keys = [copy.key for copy in CopyStore(batch).list_open_copies() if not copy.job]
-        if bytes.fromhex(job) in map(keyring_of(batch.home).job_under, keys) or batch.select_jobs([job]):
+        if any(keyring_of(batch.home).job_under(key) == bytes.fromhex(job) for key in keys) or batch.select_jobs([job]):
             return batch
     return None
 
