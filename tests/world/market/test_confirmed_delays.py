@@ -37,7 +37,7 @@ class Game:
         """The wrong runs for which an honest operator was drawn."""
 
     def act(self, key: str, name: str, age_ms: int) -> Claim | str:
-        raise NotImplementedError
+        return Claim(name, "", "right", FUEL)
 
     def play(self) -> Game:
         state = self.state
