@@ -135,6 +135,8 @@ def test_the_logrank_test_of_a_study_leaves_out_an_excluded_group():
         return qs.logrank(t[t["site"] != "north"], "weeks", "relapsed", "site")
 
     table = draw_trial(90)
+    # A group with one to four censored rows would suppress the test, and many draws have such a group.
+    table["relapsed"] = (table.groupby("site").cumcount() % 3 > 0) * 1
     expected = run_split(lambda t: qs.logrank(t, "weeks", "relapsed", "site"), table[table["site"] != "north"])
     assert run_split(compare, table).to_dict() == pytest.approx(expected.to_dict(), rel=1e-4)
 
