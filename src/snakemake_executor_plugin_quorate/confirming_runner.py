@@ -321,7 +321,7 @@ class ConfirmingRunner(runner.Runner):
 
     def _discard(self, key: str) -> None:
         """Give up a run that no step needs. One that has a claim goes on, because that may be a lie."""
-        if key in self._confirmer.state.unconfirmed:
+        if self._confirmer.state.runs[key].final_outcome is None:  # otherwise no further copy can need its draft
             self._confirmer.remove(key)
         if key not in self._confirmer.state.unconfirmed:
             self._release(key)

@@ -12,6 +12,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from tests.e2e.clients.test_snakemake import Workflow, flow, image  # noqa: F401
@@ -20,10 +21,12 @@ from tests.support.networks import false_files_provider
 from tests.support.networks.network import Network, running, until
 from tests.support.patience import HUNG_S
 from tests.support.programs.images import require_containers
+from tests.unit.verify.test_confirmation import begin, deliver, play, run_first
 
 from quorate.client.batches.copy_store import CopyStore
 from quorate.client.batches.records import Batch
 from quorate.node.deployment.configs import Switches
+from snakemake_executor_plugin_quorate.confirming_runner import ConfirmingRunner
 
 pytestmark = pytest.mark.slow
 
@@ -113,6 +116,20 @@ def test_an_interrupt_cancels_and_a_killed_run_does_not_pay_again(flow: Workflow
     assert "continues with its earlier copies" in flow.run(*options)
     assert flow.read("out") == "done\n"
     assert sorted(view.state for view in flow.list_jobs()) == ["cancelled", *["completed"] * 3]
+
+
+def test_a_step_that_is_replaced_while_it_is_held_back_needs_no_further_copy() -> None:
+    state = begin()
+    run_first(state, "replaced", "a")
+    deliver(state, "replaced", *state.runs["replaced"].asked)
+    run_first(state, "other", "a", "wrong")
+    deliver(state, "other", *state.runs["other"].asked)
+    assert state.release("replaced") == []
+    without_draft: list[str] = []
+    confirmer = SimpleNamespace(state=state, remove=state.remove)
+    ConfirmingRunner._discard(SimpleNamespace(_confirmer=confirmer, _release=without_draft.append), "replaced")
+    play(state)
+    assert (without_draft, list(state.runs), list(state.standing.outvoted)) == (["replaced"], ["other"], ["a"])
 
 
 def test_a_failure_is_confirmed_and_retried_and_unchecked_steps_share_the_budget(flow: Workflow) -> None:

@@ -26,6 +26,7 @@ from tests.support.terminal import cli_for
 from quorate import Job, errors
 from quorate.api.error_codes import exit_code
 from quorate.client.batches import starting
+from quorate.client.batches.confirmer import Confirmer
 from quorate.client.batches.copy_store import CopyStore
 from quorate.client.batches.records import find_batch, list_batches
 from quorate.model.units import MIB
@@ -195,6 +196,51 @@ def test_another_batch_does_not_take_a_provisional_result_for_a_final_one(typed,
     assert len(list(Path("elements").glob("*/*"))) == 8
     assert all(b"text" in path.read_bytes() for path in Path("elements").glob("*/*"))
     assert "0 runs of 8" in typed("submit --each 'in/?.*' --proof confirm show.wat").err
+
+
+@pytest.mark.parametrize("pattern", ["in/*.txt", "in/?.txt"])
+def test_a_lie_does_not_become_final_while_its_input_is_away(typed, network, monkeypatch, pattern):
+    write({"show.wat": SHOW, **{f"in/{number}.txt": f"text {number}" for number in range(8)}})
+    set_way(network, "job_colluder", 1, 2)
+    set_way(network, "holding", *range(3, 7))
+    favour(monkeypatch, 1, 2)
+    line = "--each 'in/*.txt' --proof confirm show.wat"
+    batch = find_batch(typed(f"submit {line}").out.strip())
+    until(lambda: batch.read_progress().done, 120, 0.2)
+    typed(f"cancel {batch.id}")
+    away = Path(next(run.file for run in batch.list_runs() if run.state == "done"))
+    store = CopyStore(batch)
+    state = store.load()
+    assert state.ask_one_more(next(run.digest for run in batch.list_runs() if run.file == str(away)))
+    store.save(state)
+    away.rename("away")
+    set_way(network, "honest", *range(3, 7))
+    finish(typed, line)
+    assert (Path("elements") / away.stem / "printed-output.txt").read_text() == LIE
+    Path("away").rename(away)
+    set_way(network, "honest", 1, 2)
+    typed(f"run --each '{pattern}' --proof confirm show.wat")
+    assert all(b"text" in path.read_bytes() for path in Path("elements").glob("*/*"))
+
+
+def test_a_copy_that_fails_while_its_feeder_is_dead_keeps_its_claim_and_its_price(typed, network, client):
+    write({"square.py": SQUARE})
+    set_way(network, "holding", *range(1, 7))
+    batch = find_batch(typed("submit --seeds 1 --proof confirm square.py {}").out.strip())
+    store = CopyStore(batch)
+    until(store.list_open_copies, 60, 0.1)
+    typed(f"cancel {batch.id}")
+    set_way(network, "false_failure", *range(1, 7))
+    killed = Confirmer(client, store, None)
+    until(lambda: killed._start_copies(lambda: True) or killed.open, 60, 0.1)
+    (copy,) = killed.open.values()
+    store.save(killed.state, [copy._replace(job="")])  # the kill came before the job's id was stored
+    until(lambda: client.status(copy.job).settled, 60, 0.1)
+    confirmer = Confirmer(client, store, None)
+    assert list(confirmer.open.values()) == [copy]
+    confirmer.advance(lambda: False)
+    assert batch.read_payments()[copy.job] == client.status(copy.job).paid_micro
+    assert copy.operator in confirmer.state.runs[copy.name].retried
 
 
 def test_a_program_that_is_not_repeatable_stops_the_batch_and_the_vote_is_offered(typed, network):

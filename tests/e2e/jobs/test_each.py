@@ -141,8 +141,8 @@ def test_after_each_interruption_the_same_command_continues(run, monkeypatch, ow
         elements.append(draft.elements)
         return submit(self, draft, key)
 
-    def interrupt(*arguments):
-        done = original(*arguments)
+    def interrupt(*arguments, **options):
+        done = original(*arguments, **options)
         if next(interruptions, False):
             raise KeyboardInterrupt
         return done

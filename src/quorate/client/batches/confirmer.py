@@ -16,6 +16,7 @@ from quorate.client.batches.confirm_terms import add_price_margin
 from quorate.client.batches.copy_store import CopyStore, OpenCopy
 from quorate.client.blocking import Quorate
 from quorate.client.draft import Draft
+from quorate.client.keys.keyring import keyring_of
 from quorate.client.results.result_diff import run_differences
 from quorate.crypto.digests import digest
 from quorate.execute.kinds import kind_of
@@ -37,7 +38,7 @@ PAUSE_MS_MAX = 300_000
 LIMIT = "limit"
 """The outcome of a run that has used up its time. Honest machines differ in whether the clock or the fuel ends it."""
 REFUSALS = (errors.CohortTooLarge, errors.JobError, errors.OfferRefused, errors.UnaffordableJob)
-"""After these errors of a submission, no provider has the job."""
+"""After these errors of a submission, no provider is running the job."""
 UNREADABLE = (errors.PeerError, errors.WrongKey, errors.UnknownBlob, errors.NotFinished, errors.ResultGone)
 
 
@@ -197,10 +198,14 @@ class Confirmer:
         try:
             job = self.compute.submit(dataclasses.replace(draft, demands=demands), copy.key)
         except REFUSALS as error:
-            self._pause(copy.operator, error.message)
-            self.state.lose(copy.name, copy.operator)
-            self._forget(copy)
-            return
+            # After a kill, the job under this key may have run and failed meanwhile. It has a claim and a price.
+            has_run = isinstance(error, errors.JobFailed | errors.RunTimeout)
+            if not (has_run and (known := keyring_of(self.store.batch.home).job_under(copy.key))):
+                self._pause(copy.operator, error.message)
+                self.state.lose(copy.name, copy.operator)
+                self._forget(copy)
+                return
+            job = known.hex()
         self.open[copy.key] = copy._replace(job=job)
         self._unmatched.add(job)
         self.store.save(self.state, [self.open[copy.key]])

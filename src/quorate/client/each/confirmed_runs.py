@@ -91,6 +91,7 @@ class ConfirmedRuns:
         self._unsaved: dict[str, None] = {}
         self._waiting = deque(self._restore())
         if isinstance(work.results, FileResults):
+            work.results.may_be_outvoted = True
             work.results.are_provisional = not work.builds_on_results
 
     def _restore(self) -> list[int]:
@@ -290,6 +291,11 @@ class ConfirmedRuns:
             return
         self._state.finish()
         self._store.save(self._state)
+        for name, job in list(self._used.items()):
+            if all(claim.job != job for claim in self._state.find_result(name)):
+                # The user removed the input before its result was corrected. If it returns, it has no result.
+                self._store.record_used_job(name, "")
+                del self._used[name]
         if isinstance(self._work.results, FileResults):
             self._work.results.make_final(set(self._used.values()))
         self._confirmer.report_outvoted()

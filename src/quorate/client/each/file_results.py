@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import contextlib
+import hashlib
 import os
-from collections.abc import Container, Iterable, Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple, Protocol
@@ -14,7 +15,7 @@ import msgspec
 from quorate.client.each.file_drafts import EachRun
 from quorate.client.functions.map_journal import Journal
 from quorate.client.results.array_elements import Element
-from quorate.client.results.large_files import list_contents, measure_content
+from quorate.client.results.large_files import FileContent, hash_content, list_contents, measure_content
 from quorate.client.results.result_files import SavedFile, save_files
 from quorate.client.results.unchecked import Unchecked
 from quorate.client.results.unchecked_saving import keep_unchecked
@@ -38,6 +39,7 @@ class SavedRun(msgspec.Struct, frozen=True):
     `name` is the run's digest, or empty if the run has to be repeated. `settings` is the digest of its time zone and
     environment, which releases before 0.7.0 did not record. Only a chain has a digest of its `packages`, and records
     whether it `skips_missing` files. Until a confirmed batch has ended, `provisional_job` names the result's job.
+    While such a batch writes a result, `unfinished` has the SHA-256 of each file that it is about to write.
     """
 
     part: str
@@ -48,6 +50,7 @@ class SavedRun(msgspec.Struct, frozen=True):
     packages: str = ""
     skips_missing: bool = False
     provisional_job: str = ""
+    unfinished: dict[str, str] = {}
 
 
 class Ending(NamedTuple):
@@ -84,6 +87,8 @@ class FileResults:
         """Each run's share of the price of the job that has given its result."""
         self.removed_count = 0
         """The number of earlier result files that were deleted for runs that have now failed."""
+        self.may_be_outvoted = False
+        """Whether a result may have to make way for another, even when only some of its files are written."""
         self.are_provisional = False
         self._drafts = drafts
         self._out = out
@@ -131,9 +136,12 @@ class FileResults:
             path.unlink()
             if error and earlier.name:
                 self.removed_count += 1
+        for name, sha256 in earlier.unfinished.items():
+            if _hash_file(path := self._locate(folder) / name) == sha256:
+                path.unlink()
         fix = "make room there or pass --out another directory, and run the command again"
         with ReplaceFix(DiskFull, InvalidField, fix=fix):
-            saved = save_files(files, self._out)
+            saved = save_files(files, self._out, before=lambda planned: self._record_plan(folder, files, planned))
         written = [file.place for file in saved if file.how != "withheld"]
         stamps = {os.path.relpath(path, self._locate(folder)): _stamp(path) for path in written}
         # If a result could not be saved at its own path, the next command must repeat the run, unless the disk can
@@ -143,13 +151,25 @@ class FileResults:
         terms = (self._drafts.settings, self._drafts.packages.get(place, ""), self._drafts.skips_missing)
         run = SavedRun(folder, name, stamps, paid_micro, *terms, provisional_job=job if self.are_provisional else "")
         self._journal.add(run)
-        if self.are_provisional:  # this process may have to replace these files too
+        if self.may_be_outvoted:  # this process may have to replace these files too
             self._journal.earlier[folder] = run
         self.prices_micro[place] = paid_micro
         self.saved += saved
         if element.unchecked:
             self._keep_unchecked(place, element.unchecked, job)
         self.endings[place] = Ending(replace(element, written=b"", files={}, record=b"", unchecked=None), error, job)
+
+    def _record_plan(self, folder: str, files: Mapping[str, FileContent], planned: Iterable[SavedFile]) -> None:
+        """Without this record, the files of a lie that was saved in part would count as the user's, and would stay."""
+        if not self.may_be_outvoted:
+            return
+        hashes = {
+            os.path.relpath(file.place, self._locate(folder)): hash_content(files[file.path]).hex()
+            for file in planned
+            if file.how not in ("withheld", "same")
+        }
+        self._journal.earlier[folder] = SavedRun(folder, unfinished=hashes)
+        self._journal.add(self._journal.earlier[folder])
 
     def make_final(self, jobs: Container[str]) -> None:
         """Record that the results of these jobs are no longer provisional."""
@@ -218,6 +238,14 @@ def measure_results(elements: Sequence[Element]) -> int:
     """Return the size of all that the runs have printed and written."""
     contents = (content for one in elements for content in (one.written, *list_contents(one.files).values()))
     return sum(map(measure_content, contents))
+
+
+def _hash_file(path: Path) -> str:
+    with contextlib.suppress(OSError):
+        if path.is_file():
+            with path.open("rb") as file:
+                return hashlib.file_digest(file, "sha256").hexdigest()
+    return ""
 
 
 def _stamp(path: Path) -> tuple[int, int]:
