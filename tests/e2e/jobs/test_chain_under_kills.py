@@ -29,7 +29,7 @@ SEGMENTS = 10
 PATIENCE_S = 600
 SUBMIT = "submit --checkpoint-exit-code 85 --runtime python-small --file seed.txt steps.py 1"
 PROGRAM = """
-import hashlib, os, sys, time
+import hashlib, os, sys
 from pathlib import Path
 
 if os.path.exists("seed.txt"):
@@ -41,7 +41,7 @@ for _ in range(int(sys.argv[1])):
     Path(f"step-{step}.txt").write_text(hashlib.sha256(before.read_bytes()).hexdigest())
     before.unlink()
     print("step", step)
-time.sleep(0.5)
+sum(range(4_000_000))  # leaves time for the kills; a sleep would only advance the simulated clock
 sys.exit(85 if step < 10 else 0)
 """
 """Does as many of ten steps as its argument says. It fails if a file that it has deleted comes back."""
