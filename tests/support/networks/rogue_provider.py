@@ -82,7 +82,7 @@ class RogueEngine:
         if way == "false_log" and task.requester:
             return msgspec.structs.replace(ended, log=b"all is well")
         if way == "own_output" and task.requester:
-            return msgspec.structs.replace(ended, output=self._role.node.node_id)
+            return msgspec.structs.replace(ended, output=b"\0" + self._role.node.node_id)  # always binary
         if way == "stale_result" and before is not None:
             return before
         return ended

@@ -322,6 +322,15 @@ def test_a_doubled_bill_is_an_overcharge_only_if_fuel_is_counted(has_exact_fuel,
     assert state.standing.dropped == dropped
 
 
+def test_a_faster_machine_may_count_more_fuel_until_the_time_limit():
+    state = begin()
+    state.add("run", Run(HOUR_MS, has_exact_fuel=True))
+    for fuel in (2 * MINUTE_FUEL, MINUTE_FUEL):
+        ((_, name),) = state.plan(NAMES, ())[0]
+        state.deliver("run", Claim(name, name, "limit", fuel, has_output=False))
+    assert list_outcomes(state) == {"run": {"limit"}}
+
+
 def test_a_bill_that_too_few_can_judge_stops_everything_and_acquits_nobody():
     state = begin(2, "abcd")
     run_first(state, "run", "a", fuel=1000 * MINUTE_FUEL)

@@ -51,7 +51,8 @@ def feed_confirmed_batch(compute: Quorate, batch: Batch, work: RunWork, is_wante
     """Submit and collect jobs until all runs are confirmed, the batch has to stop, or `is_wanted` returns False."""
     restore_notes(batch, work)
     runs = ConfirmedRuns(compute, batch, work)
-    batch.update_activity(state="running")
+    if not runs.is_over:  # otherwise `submit` could report a start just before the earlier stop is recorded again
+        batch.update_activity(state="running")
     while not runs.is_over:
         if not is_wanted():
             return

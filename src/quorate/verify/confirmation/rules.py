@@ -322,7 +322,9 @@ class Confirmations:
         return [claim for claim in billed if any(self._exceeds(run, claim, other) for other in accusers)]
 
     def _exceeds(self, run: Run, claim: Claim, other: Claim) -> bool:
-        return claim.fuel > _find_bill_factor(run) * max(other.fuel, BILL_FUEL_MIN)
+        # A run that the clock has ended has used more fuel on a faster machine.
+        factor = EXACT_BILL_FACTOR if run.has_exact_fuel and claim.has_output else BILL_FACTOR
+        return claim.fuel > factor * max(other.fuel, BILL_FUEL_MIN)
 
     def _review_all(self) -> None:
         for key in self.runs:
@@ -452,7 +454,3 @@ class Confirmations:
 def _add(counts: dict[str, int], name: str, amount: int) -> int:
     counts[name] = counts.get(name, 0) + amount
     return counts[name]
-
-
-def _find_bill_factor(run: Run) -> float:
-    return EXACT_BILL_FACTOR if run.has_exact_fuel else BILL_FACTOR
