@@ -108,7 +108,8 @@ def flat(text: str) -> str:
     return " ".join(text.split())
 
 
-def test_a_batch_pays_two_copies_that_see_one_clock_and_more_seeds_repeat_none(typed, client):
+def test_a_batch_pays_two_copies_that_see_one_clock_and_more_seeds_repeat_none(typed, client, monkeypatch):
+    favour(monkeypatch, *range(1, 7))  # the bound depends on the weights, and those on speeds that load distorts
     write({"square.py": SQUARE})
     line = "--proof confirm square.py {}"
     started = typed(f"submit --seeds 1-3 {line}")
