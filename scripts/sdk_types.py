@@ -27,7 +27,7 @@ from quorate.model.protocols import NEWEST, OLDEST
 from quorate.model.runs.trap import VOTABLE
 from quorate.model.sentences.frozen_sentences import SENTENCES
 from quorate.model.sentences.sentence_wording import CARRIED, WITHOUT_ENGINE
-from quorate.mpc.plans import cost, schedule
+from quorate.mpc.plans import circuit, cost, schedule
 from quorate.privacy.tiers import TIERS
 from quorate.receipt import channel, service
 from quorate.receipt.settlement import PENDING
@@ -72,7 +72,9 @@ def words() -> Form:
         ],
         "plan_cost": _picked(cost, *(name for name in vars(cost) if name.startswith("FUEL_OF_")))
         | _picked(schedule, "ELEMENT_BYTES", "COIN_ELEMENTS", "FOLD", "UNFOLDED_MAX", "BLOCK", "COMPARED_BITS_MIN")
-        | _picked(schedule, "DIGIT_BITS", "RANGE_BATCH_ELEMENTS"),
+        | _picked(schedule, "DIGIT_BITS", "RANGE_BATCH_ELEMENTS", "WORD_BITS", "AND_TERMS")
+        | _picked(schedule, "KEPT_ELEMENTS_MIN", "KEPT_FOR_PACKED")
+        | _picked(circuit, "PACKED_SIGN_BITS_MAX", "PACKED_SHIFT_BITS_MAX", "PACKED_DROPPED_BITS_MAX"),
     }
 
 

@@ -41,7 +41,11 @@ func (e *exam) checkSession() {
 	isStudy := slices.ContainsFunc(plan.Steps, func(step values.PlanStep) bool {
 		return step.Operation == "check_range" || step.Operation == "rank" || step.Operation == "permute"
 	})
-	must.Hold(!isStudy || core.Program.Entry == "study", "the entry is not that of the plan")
+	if plan.IsPacked {
+		must.Hold(core.Program.Entry == "packed", "the entry is not that of the plan")
+	} else if isStudy {
+		must.Hold(core.Program.Entry == "study", "the entry is not that of the plan")
+	}
 	fuel := max(fuelBucketMin, int64(1)<<bits.Len64(uint64(e.session.Fuel-1)))
 	must.Hold(core.Limits.Fuel == fuel, "the fuel is not that of the plan")
 }

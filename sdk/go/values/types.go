@@ -3145,12 +3145,14 @@ type Plain struct {
 	Body []byte `json:"body"`
 }
 
-// What three operators compute on shares. `outputs` are the numbers of the values that the client gets.
+// What three operators compute on shares. `outputs` are the numbers of the values that the client gets. With
+// `is_packed`, they compare and round with the packed engine (docs/spec/packed-shares.md).
 type Plan struct {
 	Inputs    []PlanInput    `json:"inputs"`
 	Constants []PlanConstant `json:"constants"`
 	Steps     []PlanStep     `json:"steps"`
 	Outputs   []int64        `json:"outputs"`
+	IsPacked  bool           `json:"is_packed"`
 }
 
 func (Plan) ValueNoun() string { return "plan" }

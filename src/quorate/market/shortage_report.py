@@ -10,7 +10,7 @@ from quorate.market.offer_book import Listing
 from quorate.market.outlier_filter import TOO_DEAR
 from quorate.model.attestation import VM_FAMILIES
 from quorate.model.job import JobCore
-from quorate.model.job_parts.mpc_plan import STUDY_PROTOCOL
+from quorate.model.job_parts.mpc_plan import ENTRY_NEEDS
 from quorate.model.offer import Offer
 from quorate.model.program import RUNS_SECOND_ENGINE
 from quorate.model.protocols import rules_among
@@ -91,9 +91,10 @@ def _describe_cause(core: JobCore, found: int, listings: Sequence[Listing]) -> t
             f"{len(everybody)} operators offer",
             "have the providers install Quorate 0.6.0 or later, or pass --here",
         )
-    if program.needs_study_gates and (old := _list_too_old_for_studies(core, listings)):
-        fix = "have them install Quorate 0.7.0, or name other operators"
-        return f"the job checks ranges or sorts on secret shares, for which these operators are too old: {old}", fix
+    if old := _list_too_old_for_plan(core, listings):
+        feature = ENTRY_NEEDS[program.entry]
+        fix = f"have them install Quorate {feature.release}, or name other operators"
+        return f"the job {feature.does} on secret shares, for which these operators are too old: {old}", fix
     if offered and (lack := _describe_enclave_gap(core, [one.offer for one in listings])):
         return lack
     if offered and method_of(core.proof).is_proved and not any(one.offer.prices.prove_micro for one in listings):
@@ -117,9 +118,9 @@ def _describe_cause(core: JobCore, found: int, listings: Sequence[Listing]) -> t
     return f"{what} independent operators, but only {found} can run this job{among}", ""
 
 
-def _list_too_old_for_studies(core: JobCore, listings: Sequence[Listing]) -> str:
+def _list_too_old_for_plan(core: JobCore, listings: Sequence[Listing]) -> str:
     wanted = set(core.demands.operators or (one.operator for one in listings))
-    old = {one.operator for one in listings if one.offer.protocol < STUDY_PROTOCOL}
+    old = {one.operator for one in listings if one.offer.protocol < core.program.plan_protocol}
     return ", ".join(sorted(wanted & old)[:8])
 
 

@@ -5,7 +5,7 @@ from typing import Annotated, Final, Literal, get_args
 import msgspec
 
 from quorate.errors import InvalidField
-from quorate.model.job_parts.mpc_plan import PLAN_BYTES_MAX, STUDY_ENTRY
+from quorate.model.job_parts.mpc_plan import ENTRY_NEEDS, PLAN_BYTES_MAX, STUDY_ENTRY
 from quorate.model.protocols import Since
 from quorate.model.serialization.codec import Value
 from quorate.model.units import MIB, Count, Digest, Hash, Word
@@ -102,6 +102,11 @@ class Program(Value, frozen=True, tag="program"):
     def needs_study_gates(self) -> bool:
         """Whether the program is a plan that checks ranges or sorts, which older providers cannot run."""
         return self.kind == PLAN and self.entry == STUDY_ENTRY
+
+    @property
+    def plan_protocol(self) -> int:
+        """The protocol that the entry of a plan needs, or 0."""
+        return ENTRY_NEEDS[self.entry].protocol if self.kind == PLAN and self.entry in ENTRY_NEEDS else 0
 
     @property
     def may_split(self) -> bool:

@@ -101,7 +101,9 @@ def _result_key(seed: bytes, lanes: int, count: int) -> Residues:
 
 def _arrays(circuit: Circuit, outputs: Residues) -> tuple[np.ndarray, ...]:
     gates = [circuit.gates[at] for at in circuit.outputs]
+    # An output that an owner has pushed out of its range stays as large as it is, for the caller to refuse.
+    pieces = map(field.to_integers, field.cut(outputs, [(gate.size,) for gate in gates]))
     return tuple(
-        field.to_integers(piece).astype(np.int64 if gate.bits <= 64 else object, copy=False).reshape(gate.shape)
-        for gate, piece in zip(gates, field.cut(outputs, [(gate.size,) for gate in gates]), strict=True)
+        (piece if gate.bits <= 64 else piece.astype(object)).reshape(gate.shape)
+        for gate, piece in zip(gates, pieces, strict=True)
     )

@@ -20,7 +20,8 @@ Residues: TypeAlias = np.ndarray
 MODULUS = prod(PRIMES)
 WORD = np.dtype("<u8")  # one residue as it is encoded
 
-_kernels: ModuleType = numpy_kernels
+kernels: ModuleType = numpy_kernels
+"""The loops in use. `accelerate` replaces them."""
 
 
 def accelerate() -> bool:
@@ -28,14 +29,18 @@ def accelerate() -> bool:
 
     Loading takes about a second and reads files, so a worker calls this before it enters the jail.
     """
-    global _kernels
+    global kernels
     try:
-        _kernels = importlib.import_module("quorate.mpc.numba_kernels")
+        kernels = importlib.import_module("quorate.mpc.numba_kernels")
     except ImportError:
         return False
     word = np.ones((1, 1, 1), np.uint64)
     for count in range(1, 5):  # numba imports more modules at the first call
         combine(*[(1, matmul(times(word, word), word))] * count)
+    rows = np.ones((64, 1), np.uint64)
+    kernels.transpose_bits(rows)
+    kernels.count_odd(*[rows] * 6, np.zeros((64, 64), np.uint64))
+    kernels.sum_signs(*[rows[0]] * 3, rows.ravel(), True, np.empty(4, np.uint64))
     return True
 
 
@@ -49,7 +54,7 @@ def combine(*terms: tuple[int, Residues], plus: int = 0) -> Residues:
     out = np.empty(arrays[0].shape, np.uint64)
     for lane, prime in enumerate(PRIMES[: len(out)]):
         flat = [(factor % prime, x[lane].ravel()) for (factor, _), x in zip(terms, arrays, strict=True)]
-        _kernels.combine(flat, plus % prime, out[lane : lane + 1].ravel(), prime)
+        kernels.combine(flat, plus % prime, out[lane : lane + 1].ravel(), prime)
     return out
 
 
@@ -58,7 +63,7 @@ def times(x: Residues, y: Residues, out: Residues | None = None) -> Residues:
     x, y = _broadcast(x, y)
     out = np.empty(x.shape, np.uint64) if out is None else out
     for lane, prime in enumerate(PRIMES[: len(out)]):
-        _kernels.times(x[lane].ravel(), y[lane].ravel(), out[lane : lane + 1].ravel(), prime)
+        kernels.times(x[lane].ravel(), y[lane].ravel(), out[lane : lane + 1].ravel(), prime)
     return out
 
 
@@ -74,15 +79,20 @@ def matmul(x: Residues, y: Residues) -> Residues:
         raise ValueError(f"matrices of {x.shape} and {y.shape} have no product")
     out = np.empty((len(x), x.shape[1], y.shape[2]), np.uint64)
     for lane, prime in enumerate(PRIMES[: len(out)]):
-        _kernels.gram(x[lane], y[lane].T, out[lane], prime)
+        kernels.gram(x[lane], y[lane].T, out[lane], prime)
     return out
 
 
 def dot(x: Residues, y: Residues) -> Residues:
     """Return the inner product of two vectors, as a vector of one element."""
-    if _kernels is numpy_kernels and x.shape[1] > numpy_kernels.PRODUCTS_FEW:  # matmul pays off only for matrices
+    if kernels is numpy_kernels and x.shape[1] > numpy_kernels.PRODUCTS_FEW:  # matmul pays off only for matrices
         return total(times(x, y), 1)[:, None]
     return matmul(x[:, None], y[:, :, None])[:, 0]
+
+
+def bilinear(a: Residues, matrix: Residues, b: Residues) -> Residues:
+    """Return the product of the row a, the matrix and the column b, as a vector of one element."""
+    return matmul(matmul(a[:, None], matrix), b[:, :, None])[:, 0]
 
 
 def dots(x: Residues, weights: Residues) -> Residues:
@@ -134,10 +144,20 @@ def to_naturals(vector: Residues) -> np.ndarray:
     """Return a vector's values as Python integers from 0 up to the modulus, by the Chinese remainder theorem."""
     if len(vector) == 1:
         return vector[0].astype(object)
+    return _quotient(vector).astype(object) * PRIMES[0] + vector[0].astype(object)
+
+
+def lowest_word(vector: Residues) -> np.ndarray:
+    """Return the lowest 64 bits of what `to_naturals` returns."""
+    return vector[0] if len(vector) == 1 else _quotient(vector) * np.uint64(PRIMES[0]) + vector[0]
+
+
+def _quotient(vector: Residues) -> np.ndarray:
+    """Return the values of a vector with two lanes, divided by the first prime and rounded down."""
     first, second = PRIMES
     inverse, upper = pow(first, -1, second), np.empty(vector.shape[1], np.uint64)
-    _kernels.combine([(inverse, vector[1].ravel()), (second - inverse, vector[0] % second)], 0, upper, second)
-    return upper.astype(object) * first + vector[0].astype(object)
+    kernels.combine([(inverse, vector[1].ravel()), (second - inverse, vector[0] % second)], 0, upper, second)
+    return upper
 
 
 def to_integers(vector: Residues) -> np.ndarray:

@@ -111,3 +111,65 @@ def gram(x: np.ndarray, y: np.ndarray, out: np.ndarray, prime: int) -> None:
         _mix(one.ravel(), np.ascontiguousarray(many.T), out.ravel(), prime)
     else:
         _gram(np.ascontiguousarray(x), np.ascontiguousarray(y), out, prime)
+
+
+@_kernel(types.void(uint64[:, ::1]))
+def transpose_bits(rows: Any) -> None:
+    for start in range(0, rows.shape[1], 64):  # so that a block stays in the processor's cache
+        for size in (32, 16, 8, 4, 2, 1):
+            step, mask = uint64(size), uint64(0xFFFFFFFFFFFFFFFF) // uint64((1 << size) + 1)
+            for row in range(64):
+                if not row & size:
+                    low, high = rows[row, start : start + 64], rows[row + size, start : start + 64]
+                    for at in range(len(low)):
+                        swapped = (low[at] >> step ^ high[at]) & mask
+                        high[at] ^= swapped
+                        low[at] ^= swapped << step
+
+
+@intrinsic
+def _count_bits(_: Any, word: Any) -> Any:
+    return uint64(uint64), lambda context, builder, signature, arguments: builder.ctpop(arguments[0])
+
+
+@_kernel(types.void(*[_MATRIX] * 6, uint64[:, ::1]))
+def count_odd(a: Any, b: Any, c: Any, d: Any, e: Any, f: Any, out: Any) -> None:
+    for start in range(0, a.shape[1], 256):
+        for k, m in np.ndindex(out.shape):
+            total = uint64(0)
+            for at in range(uint64(start), uint64(min(start + 256, a.shape[1]))):
+                total += _count_bits(a[k, at] & b[m, at] ^ c[k, at] & d[m, at] ^ e[k, at] ^ f[m, at])
+            out[k, m] += total
+
+
+@njit
+def _modulo_first_prime(x: Any) -> Any:
+    prime = uint64((1 << 61) - 1)
+    x = (x & prime) + (x >> uint64(61))
+    return min(x, x - prime)
+
+
+@njit
+def _add_up(tables: Any, word: Any) -> Any:
+    total = uint64(0)
+    for byte in range(8):
+        total += tables[uint64(256 * byte) + (word >> uint64(8 * byte) & uint64(255))]
+    return _modulo_first_prime(total)
+
+
+@_kernel(types.void(_VECTOR, _VECTOR, _VECTOR, _VECTOR, types.boolean, uint64[::1]))
+def sum_signs(e: Any, a: Any, c: Any, weights: Any, is_mixed: Any, out: Any) -> None:
+    prime, count = uint64((1 << 61) - 1), len(e)
+    tables = np.zeros(8 * 256, np.uint64)  # the sums for all values of each byte of a word
+    for at in range(len(tables)):
+        for bit in range(8):
+            weight = weights[8 * (at >> 8) + bit]
+            tables[at] = _modulo_first_prime(tables[at] + (prime - weight if at >> bit & 1 else weight))
+    for at in range(count):
+        p, q = _add_up(tables, e[at]), _add_up(tables, e[at] ^ a[at])
+        r, s = _add_up(tables, e[at] ^ c[at]), _add_up(tables, e[at] ^ a[at] ^ c[at])
+        if is_mixed:
+            twice = prime + prime
+            p, q, r, s = p + q + r + s, p + r + (twice - q - s), p + q + (twice - r - s), p + s + (twice - q - r)
+            p, q, r, s = _modulo_first_prime(p), _modulo_first_prime(q), _modulo_first_prime(r), _modulo_first_prime(s)
+        out[at], out[count + at], out[2 * count + at], out[3 * count + at] = p, q, r, s

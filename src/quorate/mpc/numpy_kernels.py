@@ -115,3 +115,49 @@ def gram(x: np.ndarray, y: np.ndarray, out: np.ndarray, prime: int) -> None:
     side = max(128, min(4 * PIECE // x.shape[1], PIECE // max(min(out.shape), 1)))
     for row, column in product(range(0, len(x), side), range(0, len(y), side)):
         out[row : row + side, column : column + side] = _tile(x[row : row + side], y[column : column + side], prime)
+
+
+def transpose_bits(rows: np.ndarray) -> None:
+    """Transpose each column of 64 words as a square matrix of bits, in place, by swapping ever smaller blocks."""
+    for size in (32, 16, 8, 4, 2, 1):
+        low, high = rows.reshape(-1, 2, size * rows.shape[1]).swapaxes(0, 1)
+        swapped = (low >> size ^ high) & ((1 << 64) - 1) // ((1 << size) + 1)
+        high ^= swapped
+        low ^= swapped << size
+
+
+def count_odd(
+    a: np.ndarray, b: np.ndarray, c: np.ndarray, d: np.ndarray, e: np.ndarray, f: np.ndarray, out: np.ndarray
+) -> None:
+    """Add to out[k, m] the number of set bits in the row a[k] & b[m] ^ c[k] & d[m] ^ e[k] ^ f[m]."""
+    step = 2 * PIECE // len(a)
+    for start in range(0, a.shape[1], step):
+        a_, b_, c_, d_, e_, f_ = (np.ascontiguousarray(x[:, start : start + step]) for x in (a, b, c, d, e, f))
+        for k in range(len(a)):
+            out[k] += np.bitwise_count(a_[k] & b_ ^ c_[k] & d_ ^ e_[k] ^ f_).sum(1, dtype=np.uint16)
+
+
+def sum_signs(
+    e: np.ndarray, a: np.ndarray, c: np.ndarray, weights: np.ndarray, is_mixed: bool, out: np.ndarray
+) -> None:
+    """For each word of e, e ^ a, e ^ c and e ^ a ^ c, sum the 64 weights, negated where the word has a set bit.
+
+    The sums are modulo 2^61 - 1. With `is_mixed`, the four sums of a word are multiplied by the Hadamard matrix.
+    """
+    prime, rows = _LOW_61, out.reshape(4, -1)
+    tables = np.zeros((4, 1), np.uint64)  # the sums for all values of each quarter of a word
+    for weight in weights.reshape(4, 16).T[:, :, None]:
+        tables = _reduced(np.concatenate([tables + weight, tables + (prime - weight)], axis=1), prime)
+
+    def add_up(words: np.ndarray) -> np.ndarray:
+        quarters = words.astype("<u8", copy=False).view("<u2").reshape(-1, 4)
+        return _reduced(np.sum([table.take(quarters[:, at]) for at, table in enumerate(tables)], 0), prime)
+
+    for start in range(0, len(e), PIECE):
+        e_, a_, c_ = (x[start : start + PIECE] for x in (e, a, c))
+        p, q, r, s = map(add_up, (e_, e_ ^ a_, e_ ^ c_, e_ ^ a_ ^ c_))
+        if is_mixed:
+            twice = 2 * prime
+            mixed = p + q + r + s, p + r + (twice - q - s), p + q + (twice - r - s), p + s + (twice - q - r)
+            p, q, r, s = (_reduced(x, prime) for x in mixed)
+        rows[:, start : start + PIECE] = p, q, r, s

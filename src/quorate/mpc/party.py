@@ -7,6 +7,8 @@ The result has *tags*: its inner products with the client's secret key, which ex
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from functools import partial
+from itertools import chain
 from typing import NamedTuple
 
 import numpy as np
@@ -19,14 +21,16 @@ from quorate.mpc.compare import negative
 from quorate.mpc.dealer import read_part
 from quorate.mpc.field import Residues
 from quorate.mpc.input_ranges import check_ranges
+from quorate.mpc.packed import shifts, signs
 from quorate.mpc.plans import checker
 from quorate.mpc.plans.arrays import constant_array, moved
 from quorate.mpc.plans.circuit import MOVES, PRODUCTS, Circuit, Gate
-from quorate.mpc.plans.schedule import COMPARED_BITS_MIN, GateOrder, order_of
+from quorate.mpc.plans.schedule import COMPARED_BITS_MIN, GateOrder, PackedBatches, batch_packed, order_of
 from quorate.mpc.rounds import Exchange, Factors, Peers, PendingShare, shifted
 from quorate.mpc.sharing import Noise
 from quorate.mpc.shuffle import permute
 from quorate.mpc.sorting import rank
+from quorate.mpc.steps import together
 
 
 class Finished(NamedTuple):
@@ -89,6 +93,8 @@ class _Evaluation:
 
     def outputs(self, order: GateOrder) -> PendingShare:
         for group in order.groups:
+            if group.checks_first:
+                check(self._peers, [])
             gates = [self._circuit.gates[number] for number in group.gates]
             if group.kind == "products":
                 shares = self._peers.multiply([Factors(gate.kind, *self._operands(gate)) for gate in gates])
@@ -134,10 +140,13 @@ class _Evaluation:
         raise ValueError(f"a party has no gate {gate.kind}")
 
     def _open(self, gates: list[Gate]) -> list[PendingShare]:
-        """Evaluate gates that open something: first the range checks, then shifts and signs, and then each other."""
+        """Evaluate gates that open something: the range checks, then shifts and signs that need a check, then each
+        rank and permutation, and last the gates of the packed engine."""
         shares: dict[int, PendingShare] = {}
+        batches = batch_packed(self._circuit, gates)
+        packed = set().union(*batches)
         for kinds, evaluate in ((("check_range",), self._check_ranges), (("shift", "negative"), self._masked)):
-            if chosen := {at: gate for at, gate in enumerate(gates) if gate.kind in kinds}:
+            if chosen := {at: gate for at, gate in enumerate(gates) if gate.kind in kinds and at not in packed}:
                 shares.update(zip(chosen, evaluate([*chosen.values()]), strict=True))
         for at, gate in enumerate(gates):
             if gate.kind == "rank":
@@ -145,7 +154,18 @@ class _Evaluation:
             elif gate.kind == "permute":
                 positions, x = self._operands(gate)
                 shares[at] = permute(self._peers, positions, x, is_inverse=bool(gate.attributes[0]))
+        if packed:
+            shares |= self._packed(gates, batches)
         return [shares[at] for at in range(len(gates))]
+
+    def _packed(self, gates: list[Gate], batches: PackedBatches) -> dict[int, PendingShare]:
+        kinds = partial(shifts.shift, opened_lanes=1), partial(shifts.shift, opened_lanes=2), partial(signs.negative)
+        steps = []
+        for batch, kind in zip(batches, kinds, strict=True):
+            if chosen := [gates[at] for at in batch]:
+                steps.append(kind(self._peers, chosen, [field.joined(self._operands(gate)) for gate in chosen]))
+        results = chain(*self._peers.run(together(*steps)))
+        return dict(zip(chain(*batches), map(PendingShare, results), strict=True))
 
     def _check_ranges(self, gates: list[Gate]) -> list[PendingShare]:
         return check_ranges(self._peers, gates, [self._values[gate.operands[0]] for gate in gates])

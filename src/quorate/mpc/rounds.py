@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import NamedTuple, final
+from typing import NamedTuple, TypeVar, final
 
 import numpy as np
 
@@ -18,11 +18,13 @@ from quorate.mpc import field
 from quorate.mpc.failures import Abort, AbortReason
 from quorate.mpc.field import Residues
 from quorate.mpc.plans.circuit import MASK_BITS, MASKED_BITS_MAX
-from quorate.mpc.plans.schedule import COIN_ELEMENTS
+from quorate.mpc.plans.schedule import COIN_ELEMENTS, FOLD
 from quorate.mpc.sharing import Noise, fits, value_at, weight
+from quorate.mpc.steps import Step
 
+T = TypeVar("T")
 Exchange = Callable[[Mapping[int, bytes]], Mapping[int, bytes]]
-"""Sends one message to each peer and returns one from each. It must wait for both, even if they are empty."""
+"""Sends one message to each peer and returns one from each. If both are empty, it must still wait for both peers."""
 
 
 @final
@@ -42,7 +44,10 @@ class CheckedShare:
 
 
 class Factors(NamedTuple):
-    """The operands of a product of the `kind` multiply, dot or matmul. Both have the same number of axes."""
+    """The operands of a product of the `kind` multiply, dot, matmul or sum. Both have the same number of axes.
+
+    The kind `sum` is like `dot`, but adds along the first axis after the lane, which has at most four elements.
+    """
 
     kind: str
     x: Residues
@@ -53,7 +58,26 @@ class Factors(NamedTuple):
         if self.kind == "matmul":
             return field.matmul(self.x, self.y)
         each = field.times(self.x, self.y)
+        if self.kind == "sum":
+            return field.combine(*((1, term) for term in each.swapaxes(0, 1)))
         return field.total(each, -1) if self.kind == "dot" else each
+
+
+class AndGates(NamedTuple):
+    """The AND gates of x and y, as shares of bits. `rest` and `pads` are e and f of `packed/and_check.py`."""
+
+    x: np.ndarray
+    y: np.ndarray
+    rest: np.ndarray
+    pads: np.ndarray
+
+
+class Claim(NamedTuple):
+    """The claim that the inner product of x and y is z."""
+
+    x: Residues
+    y: Residues
+    z: Residues
 
 
 class MaskedValue(NamedTuple):
@@ -72,17 +96,28 @@ class Peers:
         self.rounds = self.sent_bytes = 0
         self.opened_digest = digest("opened shares")
         self.unchecked: list[tuple[Factors, Residues]] = []
+        self.unchecked_ands: list[AndGates] = []
         self.has_unchecked_shuffle = False
+        self.noise = {peer: Noise(secrets[peer], "pair") for peer in (self.following, self.previous)}
         self._exchange = exchange
-        self._noise = {peer: Noise(secrets[peer], "pair") for peer in (self.following, self.previous)}
 
-    def _exchange_round(self, to_following: bytes, to_previous: bytes) -> Mapping[int, bytes]:
+    def run(self, step: Step[T]) -> T:
+        """Exchange the messages of a step, and return its result."""
+        try:
+            messages = next(step)
+            while True:
+                messages = step.send(self._exchange_round(*messages))
+        except StopIteration as end:
+            result: T = end.value
+            return result
+
+    def _exchange_round(self, to_following: bytes, to_previous: bytes) -> tuple[bytes, bytes]:
         received = self._exchange({self.following: to_following, self.previous: to_previous})
         self.rounds += 1
         self.sent_bytes += len(to_following) + len(to_previous)
         if (len(received[self.previous]), len(received[self.following])) != (len(to_following), len(to_previous)):
             raise Abort("message")
-        return received
+        return received[self.following], received[self.previous]
 
     def pair_weight(self, peer: int) -> int:
         """Return the factor that turns a number known to this party and `peer` into a share. The third share is 0."""
@@ -94,31 +129,47 @@ class Peers:
 
     def random(self, lanes: int, count: int) -> Residues:
         """Return shares of uniform numbers that no party knows, without sending a message."""
-        return self.sum_of_parts({peer: noise.residues(lanes, count) for peer, noise in self._noise.items()})
+        return self.sum_of_parts({peer: noise.residues(lanes, count) for peer, noise in self.noise.items()})
 
     def draw_order(self, peer: int, count: int) -> np.ndarray:
         """Return a uniform permutation that only this party and `peer` know, without sending a message."""
         while True:
-            keys = self._noise[peer].words(count, 64)
+            keys = self.noise[peer].words(count, 64)
             order = np.argsort(keys)
             if np.diff(keys[order]).all():  # equal keys would favour one order
                 return order
 
     def reshare(self, local: Residues) -> PendingShare:
+        return PendingShare(self.run(self.resharing(local)))
+
+    def resharing(self, local: Residues) -> Step[Residues]:
         """Convert shares of degree 2 to degree 1, in one round. A cheater can only add an error to the value.
 
         Each party shares its term of the interpolation sum. The following party derives its share from their common
         noise, so only the previous party needs a message.
         """
         term, line = weight(self.place, PLACES, 0), (0, self.following)
-        given = self._noise[self.following].residues(*local.shape)
+        given = self.noise[self.following].residues(*local.shape)
 
         def share_of(place: int) -> list[tuple[int, Residues]]:
             return [(term * weight(0, line, place), local), (weight(self.following, line, place), given)]
 
-        received = self._exchange_round(b"", field.to_bytes(field.combine(*share_of(self.previous))))
-        others = _read(received[self.following], local), self._noise[self.previous].residues(*local.shape)
-        return PendingShare(field.combine(*share_of(self.place), *((1, share) for share in others)))
+        # The previous peer draws this before its message too, so steps that share a round use the stream in one order.
+        derived = self.noise[self.previous].residues(*local.shape)
+        received, _ = yield b"", field.to_bytes(field.combine(*share_of(self.previous)))
+        return field.combine(*share_of(self.place), (1, _read(received, local)), (1, derived))
+
+    def share_with_trace(self, local: Residues, trace: Residues) -> Residues:
+        """Reshare a square matrix of `FOLD` rows. Its first entry is derived, so a false trace makes it false."""
+        rest = self.reshare(field.joined([local])[:, 1:]).residues
+        first = field.combine((1, trace), (-1, field.total(rest[:, FOLD :: FOLD + 1], 1)[:, None]))
+        return field.joined([first, rest]).reshape(local.shape)
+
+    def multiplying(self, product: Factors) -> Step[Residues]:
+        """Compute a product whose result is a vector, and record it for the next check."""
+        share = yield from self.resharing(product.local())
+        self.unchecked.append((product, share))
+        return share
 
     def multiply(self, products: Sequence[Factors]) -> list[PendingShare]:
         """Compute any number of products in one round, and record them for the next check."""
@@ -130,11 +181,17 @@ class Peers:
         return [PendingShare(share) for share in shares]
 
     def open(self, share: CheckedShare, reason: AbortReason = "opening") -> Residues:
-        """Reveal a value: exchange shares with both peers, and abort unless the three are on one line (rule 2)."""
-        message = field.to_bytes(share.residues)
-        received = self._exchange_round(message, message)
-        line = {self.place: share.residues, self.following: _read(received[self.following], share.residues)}
-        if not fits(line, self.previous, _read(received[self.previous], share.residues)):
+        return self.run(self.opening(share.residues, reason))
+
+    def opening(self, share: Residues, reason: AbortReason = "opening") -> Step[Residues]:
+        """Reveal a value: exchange shares with both peers, and abort unless the three are on one line (rule 2).
+
+        The value must be checked, or have a mask that is uniform in the whole field.
+        """
+        message = field.to_bytes(share)
+        from_following, from_previous = yield message, message
+        line = {self.place: share, self.following: _read(from_following, share)}
+        if not fits(line, self.previous, _read(from_previous, share)):
             raise Abort(reason)
         value = value_at(line, 0)
         self.opened_digest = digest("opened shares", self.opened_digest, field.to_bytes(value))
@@ -162,7 +219,7 @@ class Peers:
             lanes, count = x.shape
             if bits > MASKED_BITS_MAX[lanes]:
                 raise ValueError(f"a mask for {bits} bits does not fit into the field")
-            parts = {peer: _naturals(noise, count, bits + MASK_BITS) for peer, noise in self._noise.items()}
+            parts = {peer: _naturals(noise, count, bits + MASK_BITS) for peer, noise in self.noise.items()}
             mask = self.sum_of_parts({peer: field.of_integers(part, lanes) for peer, part in parts.items()})
             hidden.append(field.combine((1, x), (1, mask), plus=1 << bits - 1))
             masks.append(parts)

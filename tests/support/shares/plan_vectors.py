@@ -6,12 +6,13 @@ from __future__ import annotations
 import json
 import struct
 from collections.abc import Iterator
+from itertools import chain
 from math import prod
 from random import Random
 
 from msgspec.structs import replace
 from tests.support.repository import ROOT
-from tests.support.shares.share_runs import plan_of, signed
+from tests.support.shares.share_runs import packed, plan_of, signed
 
 from quorate.errors import BadPlan
 from quorate.model.job_parts.mpc_plan import OPERATIONS, Plan, PlanConstant, PlanInput, PlanOperation, PlanStep
@@ -67,6 +68,19 @@ def _study_plans() -> Iterator[Plan]:
         yield plan_of(inputs, checks[0], ("rank", (5,)), *steps, constants=[[3, 1, 2, 0]])
 
 
+def _packed_plans() -> Iterator[Plan]:
+    """The limits of the packed engine's gates, its clamps, and the checks that bound its memory."""
+    for bits in (2, 3, 32, 33, 58, 59, 60, 61, 64):
+        yield from (plan_of([signed(bits, rows)], ("less", (0, 1)), constants=[0]) for rows in (1, 64, 65, 100_000))
+        yield from (plan_of([signed(bits, 9)], ("shift", (0,), dropped)) for dropped in (1, 57, 58, 62, 63))
+    for bits, floor, ceiling in ((9, 0, 5), (9, 5, 5), (9, [[0], [1]], 5), (59, 0, 5), (60, 0, 5), (9, 0, 2**59)):
+        for first in ((0, 1), (1, 0)):
+            yield plan_of([signed(bits, 4)], ("maximum", first), ("minimum", (3, 2)), constants=[floor, ceiling])
+    for rows in (5000, 14_563, 14_564, 300_000):
+        turns = ([("absolute", (at,)), ("multiply", (at + 1, 0)), ("shift", (at + 2,), 20)] for at in range(0, 21, 3))
+        yield plan_of([signed(20, rows)], *chain.from_iterable(turns))
+
+
 def _begun(dice: Random) -> Plan:
     highs = [2 ** dice.choice((1, 3, 6, 20, 59)) - 1 for _ in range(2)]
     inputs = [PlanInput(dice.choice(SHAPES), dice.choice((0, -high - 1)), high) for high in highs]
@@ -96,9 +110,10 @@ def plans(seed: int, turns: int) -> Iterator[Plan]:
 
 
 def text(seed: int = 1, turns: int = 8) -> str:
+    both = [*plans(seed, turns), *_study_plans(), *_packed_plans()]
     rows = (
         json.dumps({"cost": cost(plan), "closed": is_closed(plan), "plan": encode(plan).hex()})
-        for plan in (*plans(seed, turns), *_study_plans())
+        for plan in (*both, *map(packed, both))
     )
     return "[\n" + ",\n".join(rows) + "\n]\n"
 

@@ -49,8 +49,10 @@ def first_coin_of_a_check(_: Plan, letters: str) -> bool:
     return letters.endswith("-o")
 
 
-def first_masked_opening(_: Plan, letters: str) -> bool:
+def first_masked_opening(plan: Plan, letters: str) -> bool:
     """It follows the two openings of the check of the parts, or the three that end a check of products."""
+    if plan.is_packed:
+        return letters.endswith("o") and letters.count("o") == 3
     return letters == "ooo" or letters.endswith("-oooo")
 
 

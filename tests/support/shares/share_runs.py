@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 import numpy as np
+from msgspec.structs import replace
 
 from quorate.crypto.digests import digest
 from quorate.model.job_parts.mpc_plan import Plan, PlanInput, PlanStep
@@ -25,6 +26,10 @@ def plan_of(inputs: Sequence[PlanInput], *steps: tuple, constants: Sequence[Any]
     made = tuple(PlanStep(operation, operands, tuple(attributes)) for operation, operands, *attributes in steps)
     count = len(inputs) + len(constants) + len(steps)
     return Plan(tuple(inputs), tuple(map(constant_of, constants)), made, tuple(range(count - outputs, count)))
+
+
+def packed(plan: Plan) -> Plan:
+    return replace(plan, is_packed=True)
 
 
 def inputs_for(plan: Plan, seed: int = 0) -> list[np.ndarray]:

@@ -17,7 +17,7 @@ from quorate.crypto.commitments import commit_input, input_opening
 from quorate.crypto.digests import blob_digest, value_digest
 from quorate.crypto.ownership_proof import OwnershipKey, OwnershipStatement, prove
 from quorate.crypto.signing import Identity
-from quorate.model.job import Job
+from quorate.model.job import Job, JobCore
 from quorate.model.job_parts.mpc_plan import Plan, PlanStep
 from quorate.model.outcome import Receipt
 from quorate.model.serialization.codec import decode, encode
@@ -32,6 +32,19 @@ Forgery = tuple[str, Receipt, str]
 """Its name, the receipt, and the step that must fail."""
 
 
+def sign_job_anew(forge: Forge, receipt: Receipt, program: bytes, core: JobCore) -> Receipt:
+    """Return the receipt with a validly signed job that has this program and this core."""
+    job, draw = ParsedReceipt(receipt).job, forge.town.draw
+    key, salt = OwnershipKey.generate(draw), draw(32)
+    named = replace(core.program, digest=blob_digest(program), size_bytes=len(program))
+    core = replace(core, program=named, ownership_key=key.public)
+    pedersen = commit_input(salt, b"").pedersen
+    said = OwnershipStatement(value_digest(core), pedersen, job.key_commitment, job.input_digest, key.public)
+    proof = prove(said, input_opening(salt, b""), key, draw(32))
+    signed = forge.said(receipt.job, Job, core=core, pedersen=pedersen, ownership_proof=proof)
+    return forge.put(receipt, job=signed, program=program)
+
+
 class OwnersForge:
     """The receipt has two owners. `second` has the keys of the one that did not propose."""
 
@@ -40,17 +53,9 @@ class OwnersForge:
         self.core, self.good = ParsedReceipt(receipt).job.core, decode(receipt.program, Gathering)
 
     def job(self, gathering: Gathering, program: bytes = b"", **changes: Any) -> Receipt:
-        job, draw, program = ParsedReceipt(self.receipt).job, self.forge.town.draw, program or encode(gathering)
-        key, salt = OwnershipKey.generate(draw), draw(32)
         fuel = bucket(cost_of(check(decode(gathering.proposal.plan, Plan))).fuel, FUEL_BUCKET_MIN)
-        named = replace(job.core.program, digest=blob_digest(program), size_bytes=len(program))
-        limits = replace(job.core.limits, fuel=fuel)
-        core = replace(job.core, program=named, limits=limits, ownership_key=key.public, **changes)
-        pedersen = commit_input(salt, b"").pedersen
-        said = OwnershipStatement(value_digest(core), pedersen, job.key_commitment, job.input_digest, key.public)
-        proof = prove(said, input_opening(salt, b""), key, draw(32))
-        signed = self.forge.said(self.receipt.job, Job, core=core, pedersen=pedersen, ownership_proof=proof)
-        return self.forge.put(self.receipt, job=signed, program=program)
+        core = replace(self.core, limits=replace(self.core.limits, fuel=fuel), **changes)
+        return sign_job_anew(self.forge, self.receipt, program or encode(gathering), core)
 
     def signed(self, who: Identity, consent: Consent) -> SignedConsent:
         return SignedConsent(consent, who.bundle, who.sign(CONSENT_DOMAIN, self.core.network, value_digest(consent)))

@@ -57,7 +57,7 @@ def finding(data: bytes, network: str | None) -> Case:
 def unpublished() -> set[str]:
     wanted = {"bottleneck", "function", "split_enclave", "owners_drop_out", *(cheat.__name__ for _, cheat in TABLE)}
     wanted |= {"channel", "later_keys", "proof_spot", "proof_own", "upgraded", "first_keys", "native"}
-    wanted |= {"handed_over", "across_the_handover", "named_vote"}
+    wanted |= {"handed_over", "across_the_handover", "named_vote", "packed_shares"}
     return wanted - {case["name"] for case in cases()}
 
 

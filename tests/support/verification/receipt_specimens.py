@@ -15,9 +15,10 @@ from msgspec.structs import replace
 from tests.products.shares.world.test_share_terms import FORGERIES
 from tests.support.job_town import LIMITS, Play, Stream, Town
 from tests.support.ledger.forced import forced, posted
+from tests.support.shares.sessions import small_job
 from tests.support.values import NO_DEMANDS, TRUST, quorum
 from tests.support.verification import enclave_forgeries
-from tests.support.verification.owner_forgeries import OwnersForge
+from tests.support.verification.owner_forgeries import OwnersForge, sign_job_anew
 from tests.support.verification.published_receipts import Specimen
 from tests.support.verification.receipt_forge import Forge, altered, usual_receipts
 from tests.unit.receipt.test_forgeries import TABLE, payments_of, with_escrow, with_settlement
@@ -46,6 +47,7 @@ from quorate.model.demands import ProofMethod
 from quorate.model.job_parts.dataset import DataUse
 from quorate.model.job_parts.job_labels import Cause, JobLabels
 from quorate.model.job_parts.model_split import READABLE, SplitTerms, split_lines
+from quorate.model.job_parts.mpc_plan import Plan
 from quorate.model.job_parts.resources import build_resources
 from quorate.model.offer import ON_RAY, FunctionOffer, TierPrice, prices_of
 from quorate.model.outcome import Receipt
@@ -115,6 +117,7 @@ def specimens() -> Iterator[Specimen]:
         of_channels,
         of_later_keys,
         of_shares,
+        of_packed_shares,
         of_padded_jobs,
         of_enclaves,
         of_splits_in_enclaves,
@@ -436,6 +439,27 @@ def of_calls() -> Iterator[Specimen]:
 async def _product(world: World) -> Receipt:
     client = world.customers[0]
     return await client.receipt((await client.run(product())).job)
+
+
+async def _comparison(world: World) -> Receipt:
+    client = world.customers[0]
+    return await client.receipt((await client.run(small_job())).job)
+
+
+def of_packed_shares() -> Iterator[Specimen]:
+    receipt, forge = _played(_comparison, providers=3, shares=True)
+    yield Specimen("packed_shares", receipt)
+    core, unmarked = ParsedReceipt(receipt).job.core, encode(replace(decode(receipt.program, Plan), is_packed=False))
+    assert core.program.entry == "packed"
+    for name, program, changes, step in (
+        ("a_job_signed_anew", receipt.program, {}, "agreement"),  # shows that the others fail for their own reasons
+        ("the_entry_run", receipt.program, {"program": replace(core.program, entry="run")}, "job"),
+        ("the_entry_study", receipt.program, {"program": replace(core.program, entry="study")}, "job"),
+        ("twice_the_fuel", receipt.program, {"limits": replace(core.limits, fuel=2 * core.limits.fuel)}, "job"),
+    ):
+        forged = sign_job_anew(forge, receipt, program, replace(core, **changes))
+        yield Specimen(f"packed_shares_with_{name}", forged, STEP[step], "packed_shares")
+    yield Specimen("packed_shares_without_the_mark", replace(receipt, program=unmarked), STEP["job"], "packed_shares")
 
 
 def of_shares() -> Iterator[Specimen]:

@@ -22,7 +22,7 @@ SECRETS = np.array([[0, -1, 5], [2**120 - 1, 1 - 2**120, 2**63]], object)
 
 @pytest.fixture(params=["numpy", "numpy for all lengths", "integers for all lengths", "numba"])
 def kernels(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(field, "_kernels", numpy_kernels)
+    monkeypatch.setattr(field, "kernels", numpy_kernels)
     if "all lengths" in request.param:
         for limit in ("SHORT", "PRODUCTS_FEW"):
             monkeypatch.setattr(numpy_kernels, limit, 0 if "numpy" in request.param else 1 << 30)
@@ -60,7 +60,7 @@ def test_matrix_products_are_exact_with_the_largest_elements(sizes: tuple[int, i
 
 @pytest.mark.slow
 def test_parties_give_the_same_bytes_with_and_without_numba(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(field, "_kernels", numpy_kernels)
+    monkeypatch.setattr(field, "kernels", numpy_kernels)
     plan = plan_of([signed(30, 9, 9)] * 2, ("matmul", (0, 1)), ("shift", (2,), 7), ("maximum", (3, 0)))
     plain = ends_of(plan, inputs_for(plan))
     assert field.accelerate()

@@ -40,11 +40,18 @@ type gate struct {
 	secret    bool
 	// maskedBits is 0 unless the gate opens a masked value.
 	maskedBits int64
+	// dropped is the attribute of a shift.
+	dropped int64
 	// isInverse is the attribute of a permute.
 	isInverse bool
+	// maximumOf has the operands of the maximum whose result this is.
+	maximumOf []*gate
 }
 
-type circuit struct{ gates, outputs []*gate }
+type circuit struct {
+	gates, outputs []*gate
+	isPacked       bool
+}
 
 func require(holds bool, what string) { must.Be(holds, fault.BadPlan, "plan", "%s", what) }
 
@@ -81,7 +88,7 @@ func among(known []*gate, numbers []int64) []*gate {
 }
 
 func check(plan values.Plan) *circuit {
-	made, operands := &circuit{}, 0
+	made, operands := &circuit{isPacked: plan.IsPacked}, 0
 	var known []*gate
 	for _, input := range plan.Inputs {
 		require(input.Low <= input.High, "a range is empty")
@@ -128,13 +135,13 @@ func (c *circuit) do(operation string, of ...*gate) *gate { return c.step(operat
 
 func (c *circuit) masked(kind string, x *gate, bitsMin int64, low, high *big.Int) *gate {
 	require(x.secret && x.bits() <= twoPrimesBits-maskRoomBits, "what is compared or rounded is public or too wide")
-	return c.add(&gate{kind, []*gate{x}, x.shape, low, high, true, max(x.bits(), bitsMin), false})
+	return c.add(&gate{kind: kind, operands: []*gate{x}, shape: x.shape, low: low, high: high, maskedBits: max(x.bits(), bitsMin)})
 }
 
 func (c *circuit) checkRange(x *gate) *gate {
 	require(x.kind == "input", "the operand of a check_range is not an input")
 	width := int64(max(new(big.Int).Sub(x.high, x.low).BitLen(), 1)) + rangeSpareBits
-	return c.add(&gate{"check_range", []*gate{x}, x.shape, x.low, x.high, true, width, false})
+	return c.add(&gate{kind: "check_range", operands: []*gate{x}, shape: x.shape, low: x.low, high: x.high, maskedBits: width})
 }
 
 func (c *circuit) rank(x *gate) *gate {
@@ -147,7 +154,8 @@ func (c *circuit) permute(positions, x *gate, isInverse int64) *gate {
 	require(positions.kind == "rank", "the positions of a permute are not the result of rank")
 	require(x.length(0) == positions.size(), "the shapes of a permute do not fit")
 	require(isInverse == 0 || isInverse == 1, "the attribute of a permute is not 0 or 1")
-	return c.add(&gate{"permute", []*gate{positions, x}, x.shape, x.low, x.high, true, 0, isInverse == 1})
+	made := &gate{kind: "permute", operands: []*gate{positions, x}, shape: x.shape, isInverse: isInverse == 1}
+	return c.add(made.narrowed(x.low, x.high))
 }
 
 func (c *circuit) step(operation string, of []*gate, attributes []int64) *gate {
@@ -159,7 +167,9 @@ func (c *circuit) step(operation string, of []*gate, attributes []int64) *gate {
 		dropped := attributes[0]
 		require(0 < dropped && dropped < twoPrimesBits-maskRoomBits, "a shift drops too few or too many bits")
 		low, high := new(big.Int).Rsh(x.low, uint(dropped)), new(big.Int).Rsh(x.high, uint(dropped))
-		return c.masked(operation, x, dropped+1, low, high.Add(high, big.NewInt(shiftErrorMax)))
+		made := c.masked(operation, x, dropped+1, low, high.Add(high, big.NewInt(shiftErrorMax)))
+		made.dropped = dropped
+		return made
 	case "check_range":
 		return c.checkRange(x)
 	case "rank":
@@ -178,9 +188,11 @@ func (c *circuit) step(operation string, of []*gate, attributes []int64) *gate {
 		chosen := c.do("add", y, c.do("multiply", x, c.do("subtract", of[1], y)))
 		return chosen.narrowed(least(of[1].low, y.low), most(of[1].high, y.high))
 	case "maximum":
-		return c.do("select", c.do("less", x, y), y, x).narrowed(most(x.low, y.low), most(x.high, y.high))
+		made := c.do("select", c.do("less", x, y), y, x)
+		made.maximumOf = of
+		return made.narrowed(most(x.low, y.low), most(x.high, y.high))
 	case "minimum":
-		return c.do("select", c.do("less", x, y), x, y).narrowed(least(x.low, y.low), least(x.high, y.high))
+		return c.do("select", c.do("less", c.unclamped(x, y), y), x, y).narrowed(least(x.low, y.low), least(x.high, y.high))
 	case "absolute":
 		return c.do("select", c.do("negative", x), c.do("negate", x), x).narrowed(zero, most(x.high, new(big.Int).Neg(x.low)))
 	}

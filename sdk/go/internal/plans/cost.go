@@ -18,7 +18,9 @@ type Cost struct {
 type tally struct {
 	Cost
 	lanes, uncheckedTerms int64
-	hasUncheckedShuffle   bool
+	// uncheckedAnds counts words of AND gates.
+	uncheckedAnds       int64
+	hasUncheckedShuffle bool
 }
 
 func fixed(name string) int64 { return values.Words().PlanCost[name] }
@@ -72,6 +74,9 @@ func (t *tally) products(gates []*gate) {
 }
 
 func (t *tally) check(lanes int64) {
+	if t.uncheckedAnds > 0 {
+		t.reduceAnds()
+	}
 	terms, fold := t.uncheckedTerms, fixed("fold")
 	if terms == 0 {
 		return
@@ -136,8 +141,10 @@ func (c *circuit) turns() map[int64][]*gate {
 
 // lanes is the number of primes that the values need.
 func (c *circuit) lanes() int64 {
-	if slices.ContainsFunc(c.gates, func(g *gate) bool { return max(g.bits(), g.maskedBits+maskRoomBits) > onePrimeBits }) {
-		return 2
+	for _, each := range c.gates {
+		if max(each.bits(), each.maskedBits+maskRoomBits) > onePrimeBits && !(c.isPacked && each.isNarrow()) {
+			return 2
+		}
 	}
 	return 1
 }
@@ -150,9 +157,18 @@ func CostOf(plan values.Plan) Cost {
 		t.gate(each)
 	}
 	turns := made.turns()
+	kept, keptMax := int64(0), fixed("kept_elements_min")
+	for _, turn := range turns {
+		keptMax = max(keptMax, 2*countKept(turn))
+	}
 	for _, level := range slices.Sorted(maps.Keys(turns)) {
+		count := countKept(turns[level])
+		if kept += count; made.isPacked && kept > keptMax {
+			t.check(t.lanes)
+			kept = count
+		}
 		if level%opening == 0 {
-			t.open(turns[level])
+			t.open(turns[level], made.isPacked)
 		} else {
 			t.products(turns[level])
 		}

@@ -1,12 +1,17 @@
 package plans
 
-import "math/bits"
+import (
+	"math/bits"
+	"slices"
+)
 
 // A piece is the part of a check_range gate that is in one batch.
 type piece struct{ size, width int64 }
 
 // open counts a group of gates that open something, in the order in which a party evaluates them.
-func (t *tally) open(gates []*gate) {
+func (t *tally) open(all []*gate, isPacked bool) {
+	isOfPacked := func(g *gate) bool { return isPacked && g.isPackable() }
+	gates := slices.DeleteFunc(slices.Clone(all), isOfPacked)
 	for _, batch := range batchRangeChecks(ofKinds(gates, "check_range")) {
 		t.checkRanges(batch)
 	}
@@ -24,6 +29,9 @@ func (t *tally) open(gates []*gate) {
 		default:
 			t.openPositions(t.lanes, rows, each.size()/rows)
 		}
+	}
+	if len(gates) < len(all) {
+		t.packed(slices.DeleteFunc(slices.Clone(all), func(g *gate) bool { return !isOfPacked(g) }))
 	}
 }
 

@@ -3503,7 +3503,8 @@ export interface Plain {
 }
 
 /**
- * What three operators compute on shares. `outputs` are the numbers of the values that the client gets.
+ * What three operators compute on shares. `outputs` are the numbers of the values that the client gets. With
+ * `is_packed`, they compare and round with the packed engine (docs/spec/packed-shares.md).
  */
 export interface Plan {
   readonly type: "plan";
@@ -3511,6 +3512,7 @@ export interface Plan {
   readonly constants: ReadonlyArray<PlanConstant>;
   readonly steps: ReadonlyArray<PlanStep>;
   readonly outputs: ReadonlyArray<bigint>;
+  readonly is_packed?: boolean;
 }
 
 /**

@@ -413,6 +413,7 @@ export const WORDS = {
   "fuel_of_element": 10,
   "fuel_of_sent_or_checked": 50,
   "fuel_of_masked": 1000,
+  "fuel_of_and_word": 1000,
   "element_bytes": 8,
   "coin_elements": 4,
   "fold": 8,
@@ -420,6 +421,13 @@ export const WORDS = {
   "block": 1000,
   "compared_bits_min": 3,
   "digit_bits": 3,
-  "range_batch_elements": 16384
+  "range_batch_elements": 16384,
+  "word_bits": 64,
+  "and_terms": 4,
+  "kept_elements_min": 524288,
+  "kept_for_packed": 12,
+  "packed_sign_bits_max": 60,
+  "packed_shift_bits_max": 58,
+  "packed_dropped_bits_max": 62
  }
 };

@@ -1,5 +1,6 @@
 /** Checks a plan, and rewrites it into the gates that a party runs. No value may wrap around the modulus. */
 import type { Plan, PlanConstant, PlanStep } from "../generated/values.js";
+import { WORDS } from "../generated/words.js";
 import { bitLength, max, min } from "../model/amounts.js";
 import { need } from "../rules/need.js";
 import { EXTENTS, type Extent, type Gate, type Numbers, sizeOf } from "./shapes.js";
@@ -8,6 +9,7 @@ export interface Circuit {
   readonly gates: readonly Gate[];
   readonly outputs: readonly Gate[];
   readonly primes: number;
+  readonly isPacked: boolean;
 }
 
 const ONE_PRIME = { valueBits: 60, maskedBits: 8 };
@@ -23,13 +25,23 @@ const ARITY: Record<PlanStep["operation"], [operands: number | null, attributes:
 };
 
 export const isMasked = ({ kind }: Gate): boolean => ["shift", "negative", "check_range", "rank"].includes(kind);
+const LIMITS = WORDS.plan_cost;
+/** Whether the packed engine can evaluate the gate. */
+export const isPackable = ({ kind, attributes: [width, dropped] }: Gate): boolean =>
+  kind === "shift"
+    ? dropped <= LIMITS.packed_dropped_bits_max
+    : kind === "negative" && width <= LIMITS.packed_sign_bits_max;
+/** Whether the packed engine opens the operand of the gate modulo one prime. */
+export const isNarrow = (gate: Gate): boolean =>
+  isPackable(gate) && (gate.kind === "negative" || gate.attributes[0] <= LIMITS.packed_shift_bits_max);
 const bitsOf = ({ low, high }: Extent) => bitLength(max(high, -low - 1n, 0n)) + 1;
 /** The meaning of an operation gives a closer range than the arithmetic of its gates. */
 const narrowed = (gate: Gate, low: bigint, high: bigint): Gate => Object.assign(gate, { low, high });
 
 export function circuitOf(plan: Plan): Circuit {
   need(plan.steps.flatMap((step) => step.operands).length <= 1 << 15, "the plan has too many operands");
-  const made = new GateList();
+  const isPacked = Boolean(plan.is_packed);
+  const made = new GateList(isPacked);
   const values = plan.inputs.map(({ shape, low, high }) =>
     made.source("input", { shape: shape.map(Number), low, high }),
   );
@@ -48,8 +60,9 @@ export function circuitOf(plan: Plan): Circuit {
   const outputs = named(plan.outputs);
   for (const { secret } of outputs) need(secret, "an output of the plan depends on no secret input");
   const isSmall = (gate: Gate) =>
-    bitsOf(gate) <= ONE_PRIME.valueBits && (!isMasked(gate) || gate.attributes[0] <= ONE_PRIME.maskedBits);
-  return { gates: made.gates, outputs, primes: made.gates.every(isSmall) ? 1 : 2 };
+    (isPacked && isNarrow(gate)) ||
+    (bitsOf(gate) <= ONE_PRIME.valueBits && (!isMasked(gate) || gate.attributes[0] <= ONE_PRIME.maskedBits));
+  return { gates: made.gates, outputs, primes: made.gates.every(isSmall) ? 1 : 2, isPacked };
 }
 
 function extentOf({ shape: lengths, data }: PlanConstant): Extent {
@@ -70,6 +83,10 @@ function maskedBits(x: Gate): number {
 
 class GateList {
   readonly gates: Gate[] = [];
+  /** The operands of each maximum, by its result. */
+  private readonly maxima = new Map<Gate, Gate[]>();
+
+  constructor(private readonly isPacked: boolean) {}
 
   source(kind: "input" | "constant" | "number", extent: Extent): Gate {
     need(extent.low <= extent.high, "a range of the plan is empty");
@@ -100,15 +117,27 @@ class GateList {
         return narrowed(this.takenFrom(1n, this.gate("add", [this.less(x, y), this.less(y, x)])), 0n, 1n);
       case "select":
         return this.select(x, y, z);
-      case "maximum":
-        return narrowed(this.select(this.less(x, y), y, x), max(x.low, y.low), max(x.high, y.high));
+      case "maximum": {
+        const made = this.select(this.less(x, y), y, x);
+        this.maxima.set(made, operands);
+        return narrowed(made, max(x.low, y.low), max(x.high, y.high));
+      }
       case "minimum":
-        return narrowed(this.select(this.less(x, y), x, y), min(x.low, y.low), min(x.high, y.high));
+        return narrowed(this.select(this.less(this.unclamped(x, y), y), x, y), min(x.low, y.low), min(x.high, y.high));
       case "absolute":
         return narrowed(this.select(this.negative(x), this.takenFrom(0n, x), x), 0n, max(x.high, -x.low));
       default:
         return this.gate(operation, operands, attributes);
     }
+  }
+
+  /** What a minimum compares with its ceiling, so that both comparisons of a clamp share their rounds. */
+  private unclamped(x: Gate, ceiling: Gate): Gate {
+    if (!this.isPacked || !this.maxima.has(x)) return x;
+    const [value, floor] = this.maxima.get(x)!;
+    const fits = value.secret && value.shape.join() === x.shape.join();
+    const isNarrowEnough = Math.max(bitsOf(value), bitsOf(ceiling)) < LIMITS.packed_sign_bits_max;
+    return fits && isNarrowEnough && floor.high < ceiling.low ? value : x;
   }
 
   private append(gate: Gate): Gate {

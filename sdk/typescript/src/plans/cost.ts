@@ -1,7 +1,7 @@
 /** What a circuit costs one party. It follows from the plan alone, so a receipt can be checked against it. */
 import { WORDS } from "../generated/words.js";
 import { bitLength } from "../model/amounts.js";
-import { type Circuit, isMasked } from "./checker.js";
+import { type Circuit, isMasked, isNarrow, isPackable } from "./checker.js";
 import { type Gate, sizeOf } from "./shapes.js";
 
 export interface PlanCost {
@@ -55,10 +55,27 @@ function turnsOf(gates: readonly Gate[]): Gate[][] {
   return [...turns].sort(([one], [other]) => one - other).map(([, turn]) => turn);
 }
 
-export function costOf({ gates, outputs, primes: lanes }: Circuit): PlanCost {
-  const [tally, turns] = [new Tally(lanes), turnsOf(gates)];
+/** How many elements the packed engine keeps of a turn until it checks them. */
+const countKept = (turn: Gate[]) =>
+  opens(turn[0])
+    ? RATES.kept_for_packed * total(turn.filter(isPackable))
+    : total(turn, (gate) => total([gate, ...gate.operands]));
+
+const countWords = (bits: number) => Math.ceil(bits / RATES.word_bits);
+
+export function costOf({ gates, outputs, primes: lanes, isPacked }: Circuit): PlanCost {
+  const [tally, turns] = [new Tally(lanes, isPacked), turnsOf(gates)];
   for (const gate of gates) tally.gate(gate);
-  for (const turn of turns) tally[opens(turn[0]) ? "open" : "products"](turn);
+  const keptMax = Math.max(RATES.kept_elements_min, 2 * Math.max(0, ...turns.map(countKept)));
+  let kept = 0;
+  for (const turn of turns) {
+    kept += countKept(turn);
+    if (isPacked && kept > keptMax) {
+      tally.check(lanes);
+      kept = countKept(turn);
+    }
+    tally[opens(turn[0]) ? "open" : "products"](turn);
+  }
   const keys = turns.length ? Math.min(total(outputs), RATES.block) : 1;
   const tags = Math.ceil(total(outputs) / keys);
   if (turns.length) {
@@ -76,10 +93,15 @@ class Tally {
   rounds = 0;
   words = 0;
   unchecked = 0;
+  /** In words of AND gates. */
+  uncheckedAnds = 0;
   hasUncheckedShuffle = false;
   fuel = 0n;
 
-  constructor(private readonly lanes: number) {}
+  constructor(
+    private readonly lanes: number,
+    private readonly isPacked: boolean,
+  ) {}
 
   burn(rate: number, count: number): void {
     this.fuel += BigInt(rate) * BigInt(count);
@@ -106,6 +128,7 @@ class Tally {
   }
 
   check(lanes: number): void {
+    if (this.uncheckedAnds) this.reduceAnds();
     let terms = this.unchecked;
     if (!terms) return;
     this.burn(RATES.fuel_of_sent_or_checked, lanes * terms);
@@ -124,7 +147,8 @@ class Tally {
 
   /** Counts a group of gates that open something, in the order in which a party evaluates them. */
   open(gates: Gate[]): void {
-    const ofKinds = (...kinds: Gate["kind"][]) => gates.filter(({ kind }) => kinds.includes(kind));
+    const isOfPacked = (gate: Gate) => this.isPacked && isPackable(gate);
+    const ofKinds = (...kinds: Gate["kind"][]) => gates.filter((x) => kinds.includes(x.kind) && !isOfPacked(x));
     for (const batch of batchRangeChecks(ofKinds("check_range"))) this.checkRanges(batch);
     const masked = ofKinds("shift", "negative");
     if (masked.length) this.masked(masked);
@@ -133,6 +157,38 @@ class Tally {
       if (gate.kind === "rank") this.rank(rows, gate.attributes[0]);
       else this.permute(rows, sizeOf(gate) / rows, gate.attributes[0] === 1);
     }
+    if (gates.some(isOfPacked)) this.packed(gates.filter(isOfPacked));
+  }
+
+  /** Counts the gates of the packed engine in one group, which share their rounds. */
+  private packed(gates: Gate[]): void {
+    const signs = gates.filter(({ kind }) => kind === "negative");
+    const [compared, wide] = [total(signs), total(gates.filter((gate) => !isNarrow(gate)))];
+    const shifted = total(gates) - compared;
+    let [rounds, words] = [2, 2 * (shifted + wide + compared) + this.lanes * (3 * shifted + 2 * compared)];
+    if (signs.length) {
+      const width = Math.max(...signs.map(({ attributes }) => attributes[0]));
+      const andWords = (4 * width - 1) * countWords(compared);
+      rounds = 4 + bitLength(BigInt(width - 1));
+      words += andWords + 2 * countWords(compared);
+      this.uncheckedAnds += andWords;
+    }
+    this.multiply(rounds, words, 6 * shifted + 2 * compared);
+  }
+
+  private reduceAnds(): void {
+    const words = RATES.word_bits * countWords(this.uncheckedAnds);
+    this.burn(RATES.fuel_of_and_word, words);
+    this.send(1, RATES.word_bits ** 2);
+    this.coin();
+    let terms = RATES.and_terms * words;
+    while (3 * terms > RATES.unfolded_max) {
+      terms = Math.ceil(terms / RATES.fold);
+      this.send(1, RATES.fold ** 2 - 1);
+      this.coin();
+    }
+    this.unchecked += 3 * terms;
+    this.uncheckedAnds = 0;
   }
 
   private multiply(rounds: number, words: number, terms = words): void {

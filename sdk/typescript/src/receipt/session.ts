@@ -29,7 +29,8 @@ export function checkSession(exam: Exam): void {
     "these bytes are not the plan of the job",
   );
   const isStudy = exam.circuit().gates.some(({ kind }) => ["check_range", "rank", "permute"].includes(kind));
-  need(!isStudy || program.entry === "study", "the entry is not that of the plan");
+  const entry = exam.circuit().isPacked ? "packed" : isStudy ? "study" : program.entry;
+  need(program.entry === entry, "the entry is not that of the plan");
   need(core.limits.fuel === 1n << BigInt(bitLength(exam.planCost().fuel - 1n)), "the fuel is not that of the plan");
   const gathering = exam.gathering();
   if (gathering) checkGathering(exam, gathering);

@@ -24,10 +24,13 @@ class RunsJobs(Protocol):
 
 
 class JobHook(Protocol):
-    """The methods are listed in calling order. `prepare`, `save_sealed` and `save_draw` may run in a worker thread."""
+    """The methods are listed in calling order. All but `run` and `finish` may run in a worker thread."""
 
     async def run(self, client: RunsJobs, draft: Draft, attempts: int, submitted: OnSubmitted | None) -> Result:
         """Submit the job and wait for its result, in place of the single attempt that `Client.run` makes."""
+
+    def fit_protocol(self, draft: Draft, protocol: int) -> Draft:
+        """Return the draft with the program that suits a network of this protocol."""
 
     def prepare(self, draft: Draft) -> Draft:
         """Return the draft in the form that is quoted and sealed."""

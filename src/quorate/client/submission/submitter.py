@@ -61,7 +61,7 @@ from quorate.market.slot_waits import extend_transfer_ms, require_wait_protocol
 from quorate.model.demands import WAIT_PROTOCOL
 from quorate.model.enclave import EvidenceOrder
 from quorate.model.job import Job
-from quorate.model.job_parts.mpc_plan import STUDY_PROTOCOL
+from quorate.model.job_parts.mpc_plan import ENTRY_NEEDS, PACKED_PROTOCOL
 from quorate.model.protocols import rules_among
 from quorate.model.responses.views import Ids, JobView, Quote
 from quorate.model.runs.vote_patterns import NAMED_VOTE_PROTOCOL
@@ -335,6 +335,7 @@ class Submitter:
             )
         await self._require_protocol([draft])
         await self._programs.check_protocol([draft])
+        draft = self._fit_protocol(draft)
         prepared = self._prepared(assume_data_set(draft))
         core = quoted_core(prepared, self._parties, Millis(wall_clock.now_ms()), self._programs.count(draft))
         draft.tier.public.require_options(core)
@@ -360,6 +361,16 @@ class Submitter:
         if quotas is None or not quotas.spend_day_micro:
             return draft
         return replace(draft, budget_micro=MicroCredits(min(draft.budget_micro, -(-quotas.spend_day_micro // 4))))
+
+    async def learn_protocol(self, wanted: int) -> int:
+        """Return the protocol in force. The node is asked only if that is not known to be `wanted` or later."""
+        if self._protocol < wanted:
+            self._protocol = (await self._api.ask(overview.node_state, None)).protocol
+        return self._protocol
+
+    def _fit_protocol(self, draft: Draft) -> Draft:
+        hook = self._hook_for(draft.tier)
+        return hook.fit_protocol(draft, self._protocol) if hook else draft
 
     def _prepared(self, draft: Draft) -> Draft:
         if draft.scratch_bytes and self._protocol < SCRATCH_PROTOCOL:
@@ -423,11 +434,11 @@ class Submitter:
         vote_protocol = NAMED_VOTE_PROTOCOL if any(draft.votes_on_files for draft in drafts) else 0
         chain_protocol = SEGMENT_PROTOCOL if any(draft.segment for draft in drafts) else 0
         disk_protocol = SCRATCH_PROTOCOL if any(draft.scratch_bytes for draft in drafts) else 0
-        plan_protocol = STUDY_PROTOCOL if any(draft.program.needs_study_gates for draft in drafts) else 0
+        plan_protocol = PACKED_PROTOCOL if any(draft.tier.is_joint for draft in drafts) else 0
         wait_protocol = WAIT_PROTOCOL if waits else 0
-        if self._protocol < max(needed, vote_protocol, chain_protocol, disk_protocol, plan_protocol, wait_protocol):
-            self._protocol = (await self._api.ask(overview.node_state, None)).protocol
-        protocol = self._protocol
+        protocol = await self.learn_protocol(
+            max(needed, vote_protocol, chain_protocol, disk_protocol, plan_protocol, wait_protocol)
+        )
         for least, feature, field in (
             (vote_protocol, "a vote on named files", "vote_on"),
             (chain_protocol, "a run in segments", "checkpoint_exit_code"),
@@ -439,12 +450,12 @@ class Submitter:
                     fix="omit this option, or have all nodes install Quorate 0.7.0 and the founder run quorate "
                     "network upgrade",
                 )
-        if protocol < plan_protocol:
+        for needs in (ENTRY_NEEDS[draft.program.entry] for draft in drafts if protocol < draft.program.plan_protocol):
             raise OtherVersion(
-                f"this computation checks ranges or sorts on secret shares, which needs protocol {plan_protocol}, but "
-                f"the network has {protocol}",
+                f"this computation {needs.does} on secret shares, which needs protocol {needs.protocol}, but the "
+                f"network has {protocol}",
                 field="program",
-                fix="have all nodes install Quorate 0.7.0 and the founder run quorate network upgrade",
+                fix=f"have all nodes install Quorate {needs.release} and the founder run quorate network upgrade",
             )
         if has_named_wait:
             require_wait_protocol(protocol)
@@ -517,6 +528,7 @@ class Submitter:
         now = Millis(wall_clock.now_ms())
         programs: dict[Digest, bytes] = {}
         sealed = []
+        drafts = [self._fit_protocol(draft) for draft in drafts]
         for draft in drafts:
             modules = self._programs.seal(draft, vault, self._uploaded, programs)
             sealed.append(seal(self._prepared(draft), self._parties, now, self.draw, vault, modules))

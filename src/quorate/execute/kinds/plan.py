@@ -14,6 +14,9 @@ from quorate.model.job_parts.mpc_plan import Plan
 from quorate.model.program import Program
 from quorate.model.serialization.codec import decode
 
+HEAVY_FUEL = 10**8
+"""A plan with this much fuel besides its rounds uses compiled kernels. A smaller one would end before they load."""
+
 
 class PlanKind(ProgramKind):
     """A plan. It has no self-test, so that a provider without such jobs never loads numpy. If the first worker cannot
@@ -55,13 +58,14 @@ class PlanKind(ProgramKind):
         from quorate.execute.parties.task import PartyTask
         from quorate.model.shares.mpc_owners import plan_in
         from quorate.mpc.plans.checker import check
-        from quorate.mpc.plans.cost import cost_of
+        from quorate.mpc.plans.cost import FUEL_OF_ROUND, cost_of
 
         self.require_options(core)
         assert guest.trio is not None
         task = super().task(key, core, guest)
         task = msgspec.structs.replace(task, module=plan_in(core, task.module))
-        cost = cost_of(check(decode(task.module, Plan)))
+        plan = decode(task.module, Plan)
+        cost = cost_of(check(plan))
         for field, needed, allowed in (
             ("fuel", cost.fuel, core.limits.fuel),
             ("memory_bytes", cost.memory_bytes, core.limits.memory_bytes),
@@ -81,4 +85,6 @@ class PlanKind(ProgramKind):
             transfer_ms=core.timeouts.transfer_ms,
             sent_bytes=cost.sent_bytes,
             fuel=cost.fuel,
+            is_packed=plan.is_packed,
+            is_heavy=cost.rounds > 0 and cost.fuel - FUEL_OF_ROUND * cost.rounds >= HEAVY_FUEL,
         )

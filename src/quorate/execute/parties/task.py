@@ -22,6 +22,8 @@ class PartyTask(Task, frozen=True, kw_only=True):
     transfer_ms: int  # the job's transfer timeout
     sent_bytes: int
     fuel: int
+    is_packed: bool = False  # as in the plan
+    is_heavy: bool = False  # whether its arithmetic is worth loading the compiled kernels
 
 
 class PartySetup(Frame, frozen=True):

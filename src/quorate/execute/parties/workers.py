@@ -23,8 +23,6 @@ ENVIRONMENT = {
     "MALLOC_TRIM_THRESHOLD_": str(128 * MIB),
 }
 LIBRARY_BYTES = 512 * MIB  # added to a worker's memory limit
-COMPILED_FROM_BYTES = 4_000_000
-"""A job whose parties each send this much uses compiled kernels. A smaller one would end before they have loaded."""
 WARM_S = 600.0  # how long an idle worker is kept
 
 
@@ -59,7 +57,7 @@ class JailedParties:
 
     @contextlib.asynccontextmanager
     async def worker(self, task: PartyTask) -> AsyncIterator[CallParty]:
-        compiled = task.sent_bytes >= COMPILED_FROM_BYTES
+        compiled = task.is_heavy
         try:
             worker = self._take_idle(compiled, task.requester) or _Worker(self._settings, compiled, task.requester)
         except OSError as error:

@@ -4,10 +4,11 @@ A plan computes on arrays of integers. Its values are numbered: first the inputs
 step. A step refers only to earlier values. `mpc/plans/checker.py` validates plans.
 """
 
-from typing import Annotated, ClassVar, Literal, TypeAlias, get_args
+from typing import Annotated, ClassVar, Literal, NamedTuple, TypeAlias, get_args
 
 import msgspec
 
+from quorate.model.protocols import Since
 from quorate.model.serialization.codec import Part, Value
 from quorate.model.units import AMOUNT_MAX, MIB, Count
 
@@ -22,6 +23,23 @@ STUDY_PROTOCOL = 14
 """The first protocol with the operations `check_range`, `rank` and `permute`."""
 STUDY_ENTRY = "study"
 """The `Program.entry` of a plan with these operations. Providers are matched to a job without reading its plan."""
+PACKED_PROTOCOL = 15
+PACKED_ENTRY = "packed"
+"""The `Program.entry` of a plan for the packed engine, whichever operations it has."""
+
+
+class EntryNeeds(NamedTuple):
+    """The first protocol and release that run the plans of an entry. `does` says in a message what those plans do."""
+
+    protocol: int
+    release: str
+    does: str
+
+
+ENTRY_NEEDS = {
+    STUDY_ENTRY: EntryNeeds(STUDY_PROTOCOL, "0.7.0", "checks ranges or sorts"),
+    PACKED_ENTRY: EntryNeeds(PACKED_PROTOCOL, "0.8.0", "uses the packed engine"),
+}
 
 PlanOperation: TypeAlias = Literal[
     "add", "subtract", "negate", "multiply", "matmul", "dot", "sum", "cumsum", "shift",
@@ -60,7 +78,8 @@ class PlanStep(Part, frozen=True):
 
 
 class Plan(Value, frozen=True, tag="plan"):
-    """What three operators compute on shares. `outputs` are the numbers of the values that the client gets."""
+    """What three operators compute on shares. `outputs` are the numbers of the values that the client gets.
+    With `is_packed`, they compare and round with the packed engine (docs/spec/packed-shares.md)."""
 
     size_max: ClassVar[int] = PLAN_BYTES_MAX
 
@@ -68,10 +87,13 @@ class Plan(Value, frozen=True, tag="plan"):
     constants: Annotated[tuple[PlanConstant, ...], msgspec.Meta(max_length=STEPS_MAX)]
     steps: Annotated[tuple[PlanStep, ...], msgspec.Meta(max_length=STEPS_MAX)]
     outputs: Annotated[tuple[Count, ...], msgspec.Meta(max_length=OUTPUTS_MAX)]
+    is_packed: Annotated[bool, Since(PACKED_PROTOCOL)] = False
 
     @property
     def entry(self) -> str:
         """The `Program.entry` of a job with this plan."""
+        if self.is_packed:
+            return PACKED_ENTRY
         return (
             STUDY_ENTRY if any(step.operation in ("check_range", "rank", "permute") for step in self.steps) else "run"
         )

@@ -13,7 +13,16 @@ from typing import NamedTuple
 
 from quorate.errors import BadPlan, CouldOverflow
 from quorate.model.job_parts.mpc_plan import AXES_MAX, VALUE_ELEMENTS_MAX, Plan, PlanConstant, PlanInput, PlanOperation
-from quorate.mpc.plans.circuit import MASKED, MASKED_BITS_MAX, RANGE_SPARE_BITS, VALUE_BITS_MAX, Circuit, Gate
+from quorate.mpc.plans.circuit import (
+    MASKED,
+    MASKED_BITS_MAX,
+    PACKED_SHIFT_BITS_MAX,
+    PACKED_SIGN_BITS_MAX,
+    RANGE_SPARE_BITS,
+    VALUE_BITS_MAX,
+    Circuit,
+    Gate,
+)
 from quorate.mpc.plans.gate_rules import FORMS, require
 
 ALL_OPERANDS_MAX = 1 << 15
@@ -21,7 +30,7 @@ ALL_OPERANDS_MAX = 1 << 15
 
 def check(plan: Plan) -> Circuit:
     """Return the circuit of a plan. Raises BadPlan or CouldOverflow, which name the offending step."""
-    made, field = GateList(), "plan"
+    made, field = GateList(is_packed=plan.is_packed), "plan"
     values: list[int] = []
     try:
         operands = sum(len(step.operands) for step in plan.steps)
@@ -49,7 +58,8 @@ def check(plan: Plan) -> Circuit:
     except BadPlan as error:
         error.field = field
         raise
-    return Circuit(plan, tuple(made.gates), outputs, 1 if all(map(_fits_one_prime, made.gates)) else 2)
+    primes = 1 if all(_fits_one_prime(gate, plan.is_packed) for gate in made.gates) else 2
+    return Circuit(plan, tuple(made.gates), outputs, primes)
 
 
 def _among(values: list[int], numbers: tuple[int, ...]) -> tuple[int, ...]:
@@ -61,7 +71,9 @@ def _among(values: list[int], numbers: tuple[int, ...]) -> tuple[int, ...]:
     return tuple(values[number] for number in numbers)
 
 
-def _fits_one_prime(gate: Gate) -> bool:
+def _fits_one_prime(gate: Gate, is_packed: bool) -> bool:
+    if is_packed and gate.kind in ("shift", "negative"):
+        return gate.attributes[0] <= (PACKED_SHIFT_BITS_MAX if gate.kind == "shift" else PACKED_SIGN_BITS_MAX)
     return gate.bits <= VALUE_BITS_MAX[1] and (gate.kind not in MASKED or gate.attributes[0] <= MASKED_BITS_MAX[1])
 
 
@@ -86,8 +98,10 @@ class GateList:
     """A circuit under construction. Each method returns the index of its result's gate. The tracer, which builds a plan
     from a user's numpy code, also uses it."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, is_packed: bool = False) -> None:
         self.gates: list[Gate] = []
+        self._is_packed = is_packed
+        self._maxima: dict[int, tuple[int, int]] = {}  # the operands of each `maximum`, by its result
 
     def input(self, number: int, given: PlanInput) -> int:
         require(given.low <= given.high, f"the range {given.low} to {given.high} is empty")
@@ -182,11 +196,26 @@ class GateList:
 
     def _maximum(self, x: int, y: int) -> int:
         a, b = self.gates[x], self.gates[y]
-        return self._narrowed(self._select(self._less(x, y), y, x), max(a.low, b.low), max(a.high, b.high))
+        at = self._narrowed(self._select(self._less(x, y), y, x), max(a.low, b.low), max(a.high, b.high))
+        self._maxima[at] = x, y
+        return at
 
     def _minimum(self, x: int, y: int) -> int:
         a, b = self.gates[x], self.gates[y]
-        return self._narrowed(self._select(self._less(x, y), x, y), min(a.low, b.low), min(a.high, b.high))
+        is_below = self._less(self._unclamped(x, b), y)
+        return self._narrowed(self._select(is_below, x, y), min(a.low, b.low), min(a.high, b.high))
+
+    def _unclamped(self, x: int, ceiling: Gate) -> int:
+        """If x is the maximum of a value and a floor below `ceiling`, return that value, which compares the same.
+
+        Both comparisons of a clamp then share their rounds. The new one must not be too wide for the packed engine.
+        """
+        if not self._is_packed or x not in self._maxima:
+            return x
+        value, floor = (self.gates[at] for at in self._maxima[x])
+        fits = value.secret and value.shape == self.gates[x].shape
+        fits &= max(value.bits, ceiling.bits) < PACKED_SIGN_BITS_MAX
+        return self._maxima[x][0] if fits and floor.high < ceiling.low else x
 
     def _absolute(self, x: int) -> int:
         a = self.gates[x]

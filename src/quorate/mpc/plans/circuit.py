@@ -16,6 +16,12 @@ MASKED_BITS_MAX = {primes: bits - MASK_BITS - 2 for primes, bits in VALUE_BITS_M
 """The maximum bits of a value that is opened under a mask. Adding the mask's three parts needs two more bits."""
 SHIFT_ERROR_MAX = 3
 """The maximum error of `shift`, which rounds down and then adds the carries of the three parts of its mask."""
+PACKED_SIGN_BITS_MAX = 60
+"""The widest operand that the packed engine compares. It opens twice the value, modulo the first prime."""
+PACKED_SHIFT_BITS_MAX = 58
+"""The widest operand of `shift` that the packed engine opens modulo one prime. It opens four times the value."""
+PACKED_DROPPED_BITS_MAX = 62
+"""The most bits that the packed engine drops. With two more, they fill a word."""
 
 RANGE_SPARE_BITS = 4
 """The number of bits by which `check_range` opens an input wider than its declared range."""
@@ -59,6 +65,13 @@ class Gate(NamedTuple):
     @property
     def bits(self) -> int:
         return signed_bits(self.low, self.high)
+
+    @property
+    def is_packable(self) -> bool:
+        """Whether the packed engine can evaluate this gate, and so without a check before it."""
+        if self.kind == "shift":
+            return self.attributes[1] <= PACKED_DROPPED_BITS_MAX
+        return self.kind == "negative" and self.attributes[0] <= PACKED_SIGN_BITS_MAX
 
 
 class Circuit(NamedTuple):

@@ -8,13 +8,17 @@ from typing import NamedTuple
 from quorate.model.units import MIB
 from quorate.mpc.plans.circuit import Circuit, Gate
 from quorate.mpc.plans.schedule import (
+    AND_TERMS,
     COIN_ELEMENTS,
     COMPARED_BITS_MIN,
     DIGIT_BITS,
     ELEMENT_BYTES,
     FOLD,
     UNFOLDED_MAX,
+    WORD_BITS,
+    batch_packed,
     batch_range_checks,
+    count_words,
     order_of,
 )
 
@@ -24,11 +28,19 @@ FUEL_OF_ROUND = 1_000_000
 FUEL_OF_ELEMENT = 10
 FUEL_OF_SENT_OR_CHECKED = 50
 FUEL_OF_MASKED = 1000
+FUEL_OF_AND_WORD = 1000  # for 64 gates, with their check
 COPIES = 8
 """The maximum number of same-sized arrays that a party holds while it works on one array."""
 MASKED_BYTES = 512
 """The memory for one masked element, whose opened value and mask parts are Python integers."""
+AND_COPIES = 8
+"""The words that a party keeps for each word of AND gates. The check needs four times as many."""
 SCRATCH_BYTES = 24 * MIB  # the fixed part of a party's memory
+RUN_MS = 60_000  # the base of the computed time limit
+ROUND_MS = 300  # added to it for each round of communication
+SENT_BYTES_PER_MS = 1_000
+FUEL_PER_MS = 10**6
+"""These four constants set the default time limit. It suits a slow machine on another continent, at 1 MB a second."""
 
 
 class PlanCost(NamedTuple):
@@ -47,15 +59,21 @@ class PlanCost(NamedTuple):
     result_bytes: int
 
 
+def estimate_run_ms(cost: PlanCost) -> int:
+    return RUN_MS + ROUND_MS * cost.rounds + cost.sent_bytes // SENT_BYTES_PER_MS + cost.fuel // FUEL_PER_MS
+
+
 class _Tally:
     """Counts the cost of a party's steps without running them. A word is one residue, and `lanes` counts the primes."""
 
-    def __init__(self, lanes: int) -> None:
+    def __init__(self, lanes: int, *, is_packed: bool) -> None:
         self.lanes = lanes
+        self.check_copies = COPIES // 2 if is_packed else COPIES  # released plans keep their memory limits
         self.rounds = self.sent_words = self.fuel = self.peak_words = 0
         self.live_words = 0
         self.unchecked_terms = 0
         self.unchecked_words = 0
+        self.unchecked_ands = 0  # in words
         self.has_unchecked_shuffle = False
 
     def hold(self, words: int) -> None:
@@ -86,10 +104,12 @@ class _Tally:
         self.hold(COPIES // 2 * words)
 
     def check(self, lanes: int) -> None:
+        if self.unchecked_ands:
+            self.reduce_ands()
         terms = self.unchecked_terms
         if not terms:
             return
-        self.hold(COPIES * lanes * terms)
+        self.hold(self.check_copies * lanes * terms)
         self.fuel += FUEL_OF_SENT_OR_CHECKED * lanes * terms
         self.coin()
         while terms > UNFOLDED_MAX:
@@ -103,7 +123,23 @@ class _Tally:
         self.unchecked_terms = self.unchecked_words = 0
         self.has_unchecked_shuffle = False
 
-    def open(self, gates: list[Gate]) -> None:
+    def reduce_ands(self) -> None:
+        words = WORD_BITS * count_words(self.unchecked_ands)
+        self.hold(3 * AND_COPIES * words)
+        self.fuel += FUEL_OF_AND_WORD * words
+        self.send(1, WORD_BITS * WORD_BITS)
+        self.coin()
+        terms = AND_TERMS * words
+        while 3 * terms > UNFOLDED_MAX:
+            terms = -(-terms // FOLD)
+            self.send(1, FOLD * FOLD - 1)
+            self.coin()
+        self.unchecked_terms += 3 * terms
+        self.unchecked_ands = 0
+
+    def open(self, circuit: Circuit, gates: list[Gate]) -> None:
+        narrow, wide, signs = ([gates[at] for at in batch] for batch in batch_packed(circuit, gates))
+        gates = [gate for gate in gates if not (circuit.plan.is_packed and gate.is_packable)]
         checked = [gate for gate in gates if gate.kind == "check_range"]
         for batch in batch_range_checks(checked):
             self.check_ranges([(piece.size, checked[piece.gate].attributes[0]) for piece in batch])
@@ -117,6 +153,23 @@ class _Tally:
                 self.open_positions(self.lanes, rows, 0 if gate.attributes[0] else columns)
                 if gate.attributes[0]:
                     self.shuffle(self.lanes, rows, columns)
+        if narrow or wide or signs:
+            self.packed(sum(gate.size for gate in narrow), sum(gate.size for gate in wide), signs)
+
+    def packed(self, narrow: int, wide: int, signs: list[Gate]) -> None:
+        """Count the gates of the packed engine, which share their rounds. The shifts are given by their elements."""
+        shifted, compared = narrow + wide, sum(gate.size for gate in signs)
+        rounds, words = 2, 2 * (narrow + 2 * wide + compared) + self.lanes * (3 * shifted + 2 * compared)
+        if signs:
+            width = max(gate.attributes[0] for gate in signs)
+            and_words = (4 * width - 1) * count_words(compared)
+            rounds, words = 4 + (width - 1).bit_length(), words + and_words + 2 * count_words(compared)
+            self.unchecked_ands += and_words
+            self.unchecked_words += AND_COPIES * and_words
+        self.send(rounds, words)
+        self.unchecked_terms += 6 * shifted + 2 * compared
+        self.unchecked_words += self.lanes * (12 * shifted + 5 * compared)
+        self.hold(COPIES // 2 * words)
 
     def multiply(self, words: int, terms: int) -> None:
         self.send(1, words)
@@ -198,15 +251,17 @@ def cost_of(circuit: Circuit) -> PlanCost:
     gates = circuit.gates
     lanes = circuit.primes
     order = order_of(circuit)
-    tally = _Tally(lanes)
+    tally = _Tally(lanes, is_packed=circuit.plan.is_packed)
     for group in order.groups:
+        if group.checks_first:
+            tally.check(lanes)
         members = [(gates[number], [gates[at] for at in gates[number].operands]) for number in group.gates]
         for gate, operands in members:
             tally.gate(gate, operands)
         if group.kind == "products":
             tally.products(members)
         elif group.kind == "masked":
-            tally.open([gate for gate, _ in members])
+            tally.open(circuit, [gate for gate, _ in members])
         tally.live_words -= lanes * sum(gates[at].size for at in group.spent)
     result_words = lanes * (order.output_elements + order.tag_elements)
     tally.live_words += COPIES // 2 * result_words

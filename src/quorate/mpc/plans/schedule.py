@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Literal, NamedTuple
 
-from quorate.mpc.plans.circuit import OPENING, PRODUCTS, Circuit, Gate
+from quorate.mpc.plans.circuit import OPENING, PACKED_SHIFT_BITS_MAX, PRODUCTS, Circuit, Gate
 
 ELEMENT_BYTES = 8
 COIN_ELEMENTS = 4
@@ -26,6 +26,13 @@ DIGIT_BITS = 3
 """The number of bits by which each pass of `rank` sorts."""
 RANGE_BATCH_ELEMENTS = 1 << 14
 """The ranges of at most this many numbers are checked at once, which bounds a party's memory."""
+WORD_BITS = 64
+AND_TERMS = 4
+"""The length of the inner product that stands for one AND gate in the check (`mpc/packed/and_check.py`)."""
+KEPT_ELEMENTS_MIN = 1 << 19
+"""The packed engine keeps this many elements between two checks, or twice as many as its largest group if more."""
+KEPT_FOR_PACKED = 12
+"""The number of elements that it counts for each element that it rounds or compares."""
 
 
 class GateGroup(NamedTuple):
@@ -34,6 +41,7 @@ class GateGroup(NamedTuple):
     kind: Literal["local", "products", "masked"]
     gates: tuple[int, ...]
     spent: tuple[int, ...]
+    checks_first: bool = False
 
 
 class GateOrder(NamedTuple):
@@ -83,11 +91,48 @@ def order_of(circuit: Circuit) -> GateOrder:
         kind: Literal["local", "products", "masked"] = "local" if alone >= 0 else "products" if products else "masked"
         groups.append(GateGroup(kind, tuple(numbers), tuple(sorted(spent))))
     return GateOrder(
-        tuple(reversed(groups)),
+        tuple(_insert_checks(gates, groups[::-1]) if circuit.plan.is_packed else reversed(groups)),
         silent=all(group.kind == "local" for group in groups),
         input_elements=sum(gate.size for gate in gates if gate.kind == "input"),
         output_elements=sum(gates[at].size for at in circuit.outputs),
     )
+
+
+def _insert_checks(gates: Sequence[Gate], groups: Sequence[GateGroup]) -> Iterator[GateGroup]:
+    """Bound the memory of the packed engine, which keeps the factors of all products until it checks them."""
+    counts = [_count_kept(gates, group) for group in groups]
+    kept, kept_max = 0, max(KEPT_ELEMENTS_MIN, 2 * max(counts))
+    for group, count in zip(groups, counts, strict=True):
+        is_full = kept + count > kept_max
+        kept = count if is_full else kept + count
+        yield group._replace(checks_first=is_full)
+
+
+def _count_kept(gates: Sequence[Gate], group: GateGroup) -> int:
+    if group.kind == "products":
+        return sum(gates[at].size for number in group.gates for at in (number, *gates[number].operands))
+    return sum(KEPT_FOR_PACKED * gates[number].size for number in group.gates if gates[number].is_packable)
+
+
+class PackedBatches(NamedTuple):
+    """The indexes of the gates that the packed engine evaluates in the same rounds. `wide` shifts open two primes."""
+
+    narrow: list[int]
+    wide: list[int]
+    signs: list[int]
+
+
+def batch_packed(circuit: Circuit, gates: Sequence[Gate]) -> PackedBatches:
+    batches = PackedBatches([], [], [])
+    for index, gate in enumerate(gates):
+        if circuit.plan.is_packed and gate.is_packable:
+            shifts = batches.narrow if gate.attributes[0] <= PACKED_SHIFT_BITS_MAX else batches.wide
+            (shifts if gate.kind == "shift" else batches.signs).append(index)
+    return batches
+
+
+def count_words(bits: int) -> int:
+    return -(-bits // WORD_BITS)
 
 
 class InputPiece(NamedTuple):

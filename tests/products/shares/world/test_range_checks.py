@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 from msgspec.structs import replace
@@ -117,7 +118,7 @@ def test_the_new_operations_are_refused_under_the_entry_of_older_plans() -> None
 def test_an_older_provider_is_not_matched(monkeypatch: pytest.MonkeyPatch) -> None:
     """The client believes that protocol 14 is in force, as after an upgrade while older offers are still valid."""
     monkeypatch.setattr(offer_publisher, "NEWEST", 13)
-    monkeypatch.setattr(submitter, "STUDY_PROTOCOL", 13)
+    monkeypatch.setattr(submitter.Submitter, "learn_protocol", AsyncMock(return_value=14))
 
     async def story(world: World) -> None:
         await assert_only_old_plans_run(world, errors.CohortTooLarge, "these operators are too old")

@@ -55,6 +55,11 @@ ROGUE = "operator-0"
 played = partial(play, providers=3, shares=True)
 
 
+@pytest.fixture(autouse=True, params=[14, 15], ids=["first engine", "packed engine"])
+def engine(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(played.keywords, "protocol", request.param)
+
+
 def meddle(world: World, change: Callable[[bytes], list[bytes]], *targets: str) -> None:
     """Changes the frames of p00."""
     source, hit = world.computers["p00"].node_id, [world.computers[name].node_id for name in targets or ("p01", "p02")]

@@ -15,7 +15,7 @@ from quorate.crypto.signing import RandomBytes
 from quorate.errors import BadCommitment, BadPlan, BadSeal, ContradictoryOptions, InvalidField
 from quorate.execute.engine import Execution
 from quorate.model.job import PARTS, Job, JobCore
-from quorate.model.job_parts.mpc_plan import STUDY_ENTRY, STUDY_PROTOCOL, Plan, PlanInput, PlanStep
+from quorate.model.job_parts.mpc_plan import ENTRY_NEEDS, Plan, PlanInput, PlanStep
 from quorate.model.responses.views import SessionQuote
 from quorate.model.runs.output import Output
 from quorate.model.sentences.sentence_wording import SHOWN, Wording
@@ -186,11 +186,12 @@ class SharesPublic(SealedPublic):
                 fix="send the plan with it",
             )
         circuit = check(decode(plan_in(core, program), Plan))
-        if circuit.plan.entry == STUDY_ENTRY and not core.program.needs_study_gates:
+        entry = circuit.plan.entry
+        if entry in ENTRY_NEEDS and core.program.entry != entry:
             raise BadPlan(
-                f"this plan has an operation of protocol {STUDY_PROTOCOL}, but its job could go to an older provider",
+                f"this plan needs protocol {ENTRY_NEEDS[entry].protocol}, but its job could go to an older provider",
                 field="entry",
-                fix=f'set the entry of the program to "{STUDY_ENTRY}"',
+                fix=f'set the entry of the program to "{entry}"',
             )
         cost = cost_of(circuit)
         if core.limits.fuel != (fuel := bucket(cost.fuel, FUEL_BUCKET_MIN)):

@@ -21,16 +21,10 @@ from quorate.model.program import Program
 from quorate.model.serialization.codec import encode
 from quorate.mpc.plans.arrays import require_inputs
 from quorate.mpc.plans.checker import check
-from quorate.mpc.plans.cost import cost_of
+from quorate.mpc.plans.cost import cost_of, estimate_run_ms
 from quorate.privacy.claims import FUEL_BUCKET_MIN, bucket
 from quorate.privacy.tier import PlanInputs
 from quorate.privacy.tiers import tier_named
-
-RUN_MS = 60_000  # the base of the computed time limit
-ROUND_MS = 300  # added to it for each round of communication
-SENT_BYTES_PER_MS = 1_000
-FUEL_PER_MS = 10**6
-"""These four constants set the default time limit. It suits a slow machine on another continent, at 1 MB a second."""
 
 
 class PlanOptions(TypedDict, total=False):
@@ -91,7 +85,7 @@ def plan_draft(plan: Plan, code: bytes, **options: Unpack[PlanOptions]) -> Draft
             fix=fix,
         )
     if (run_ms := options.get("run_ms")) is None:
-        run_ms = RUN_MS + ROUND_MS * cost.rounds + cost.sent_bytes // SENT_BYTES_PER_MS + cost.fuel // FUEL_PER_MS
+        run_ms = estimate_run_ms(cost)
     limits = ResourceLimits(
         memory_bytes=max(cost.memory_bytes, DEFAULT_LIMITS.memory_bytes),
         fuel=bucket(cost.fuel, FUEL_BUCKET_MIN),

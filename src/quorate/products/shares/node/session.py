@@ -17,8 +17,8 @@ from quorate.mpc.frames import GREETING, PIECE_BYTES, FrameHead, SealedLine, hea
 from quorate.mpc.session import FrameLost, Greeted, PartyPeer, SessionEvent, SessionState, SessionTick, Worked
 from quorate.ports import Transport
 
-WAITING_MAX = 2
-"""The most queued frames per peer. An honest peer sends a piece only after it has received our previous piece."""
+WAITING_MAX = 3
+"""The most queued frames per peer. Each party awaits a piece before it sends the next, and there are three parties."""
 
 
 @dataclass
@@ -41,6 +41,7 @@ class PartySession:
         trio = self.trio = task.trio
         self._transport = transport
         self._bytes_max = task.sent_bytes
+        self._is_packed = task.is_packed
         order = sorted((trio.place, *trio.peers), key=self._node)
         self.state = SessionState(
             plan=task.digest,
@@ -148,13 +149,14 @@ class PartySession:
         for peer, line in self._lines.items():
             line.sent.append(mark_of(messages[peer]))
             self._sent_bytes += len(messages[peer])
-        pieces: dict[int, list[bytes]] = {peer: [] for peer in self._lines}
-        whole: dict[int, bytes] = {}
+        targets = self._pair_peers(messages)
+        pieces: dict[int, list[bytes]] = {peer: [] for peer in targets}
+        whole = {peer: b"" for peer in self._lines if peer not in targets}
         start = 0
-        while peers := [peer for peer in pieces if peer not in whole or start < len(messages[peer])]:
-            for peer in peers:
+        while sources := [peer for peer, to in targets.items() if peer not in whole or start < len(messages[to])]:
+            for peer in map(targets.__getitem__, sources):
                 self._send(peer, self._lines[peer].seal(messages[peer], start))
-            self.awaited = list(peers)
+            self.awaited = sources
             await self.until(lambda: not self._is_active or self._take(pieces, whole))
             if self._is_active and self.awaited:
                 self.step(Worked("left", self.awaited[0]))
@@ -162,6 +164,17 @@ class PartySession:
                 return {}
             start += PIECE_BYTES
         return whole
+
+    def _pair_peers(self, messages: Mapping[int, bytes]) -> dict[int, int]:
+        """Return, for each peer whose message this round awaits, the peer to which our pieces go in step with its own.
+
+        In the packed engine, a round that passes messages around the ring has no frames in the other direction. A
+        round with two empty messages keeps its frames, which confirm that all earlier messages have arrived.
+        """
+        source, target = sorted(messages, key=lambda peer: len(messages[peer]))
+        if self._is_packed and messages[target] and not messages[source]:
+            return {source: target}
+        return {peer: peer for peer in self._lines}
 
     def _take(self, pieces: dict[int, list[bytes]], whole: dict[int, bytes]) -> bool:
         """Decrypt the awaited pieces that have arrived. Return whether there is nothing more to wait for."""
@@ -179,6 +192,8 @@ class PartySession:
             pieces[peer].append(piece)
             if is_last and peer not in whole:
                 whole[peer] = b"".join(pieces[peer])
+                # Only now is it certain that the peer has been through the rounds in which it sent us no frame.
+                line.received += [mark_of(b"")] * (self._rounds - 1 - len(line.received))
                 line.received.append(mark_of(whole[peer]))
         return all(self.state.peers[peer].has_ended for peer in self.awaited)
 

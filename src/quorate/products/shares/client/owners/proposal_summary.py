@@ -8,6 +8,8 @@ import re
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
+from msgspec.structs import replace
+
 from quorate.errors import BadPlan, BadProposal, InvalidField, RevealingPlan
 from quorate.files.file_formatting import plural
 from quorate.model.job_parts.mpc_plan import VALUE_ELEMENTS_MAX
@@ -161,7 +163,8 @@ class ProposedWork:
             expansion = expand(outline, columns)
         except BadPlan as error:
             raise BadProposal(error.message, field="proposal", fix="ask the proposer for a new proposal") from None
-        _require(expansion.plan == plan, "the plan does not follow from the study's outline, so it cannot be explained")
+        expected = replace(expansion.plan, is_packed=plan.is_packed)  # the engine changes nothing that is opened
+        _require(expected == plan, "the plan does not follow from the study's outline, so it cannot be explained")
         return expansion
 
     def _list_results(self) -> dict[str, str]:

@@ -21,7 +21,7 @@ from quorate.errors import BadEpsilon, InvalidField, NameTaken, UnknownAccount, 
 from quorate.files.local_paths import require_local
 from quorate.model.demands import operators_named
 from quorate.model.job import PARTS
-from quorate.model.job_parts.mpc_plan import Plan, PlanInput
+from quorate.model.job_parts.mpc_plan import PACKED_PROTOCOL, Plan, PlanInput
 from quorate.model.proposal_files import ProposalFile, ProposalSheet, ProposedColumn
 from quorate.model.responses.views import Quote
 from quorate.model.serialization.codec import encode
@@ -31,6 +31,7 @@ from quorate.model.users.grant import DID, account_of
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.several_owners import require_closed, sum_plan
 from quorate.products.shares.client.drafts import plan_draft
+from quorate.products.shares.client.engine_choice import choose_engine
 from quorate.products.shares.client.functions import whole_number
 from quorate.products.shares.client.owners.inputs import AVERAGE_PLACES
 from quorate.products.shares.client.owners.noise import DEVIATIONS_OF_ROOM, own_deviation
@@ -165,6 +166,7 @@ async def propose(client: Client, folder: FolderName, proposed: Proposed, terms:
         )
     require_closed(check(proposed.plan))
     accounts = await _find_accounts(client, list(proposed.columns), terms.owners)
+    plan = choose_engine(proposed.plan, await tools.submitter.learn_protocol(PACKED_PROTOCOL))
     columns = tuple(one for own in proposed.columns.values() for one in own)
     sheet = ProposalSheet(tools.draw(KEY_BYTES), columns, *proposed[3:])
     proposal = OwnersProposal(
@@ -172,8 +174,8 @@ async def propose(client: Client, folder: FolderName, proposed: Proposed, terms:
         proposer=client.parties.requester,
         owners=tuple(DataOwner(name, accounts[name], len(own) + 1) for name, own in proposed.columns.items()),
         least=len(accounts) if terms.least is None else terms.least,
-        operators=await _pick_operators(client, proposed.plan, terms.operators),
-        plan=encode(proposed.plan),
+        operators=await _pick_operators(client, plan, terms.operators),
+        plan=encode(plan),
         sheet=value_digest(sheet),
         expires_ms=Millis(now_ms() + int(terms.hours * 3_600_000)),
     )

@@ -22,6 +22,7 @@ from quorate.model.outcome import Outcome
 from quorate.model.shares.mpc_owners import plan_in
 from quorate.model.units import JobId
 from quorate.privacy.tier import JobKeys, SealedJob
+from quorate.products.shares.client.engine_choice import fit_engine
 from quorate.products.shares.client.sessions.results import OwnSessions
 
 RETURN_S = 30
@@ -51,6 +52,9 @@ class SharesHook(JobHook):
                 job, attempt = await _resubmit(client, draft), attempt + 1
             except CohortTooLarge as error:
                 raise SessionFailed(f"{what}; now {error.message}", field="job", fix=fix) from None
+
+    def fit_protocol(self, draft: Draft, protocol: int) -> Draft:
+        return fit_engine(draft, protocol)
 
     def prepare(self, draft: Draft) -> Draft:
         """Exclude operators that returned a wrong share before, unless the user lists the operators."""

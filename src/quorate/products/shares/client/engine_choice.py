@@ -1,0 +1,69 @@
+"""Moves a plan to the packed engine when it is sent, if the network has that engine and the plan gains by it.
+
+A draft keeps the plan as it was traced. So its fingerprint, and with it an idempotency key, depends on no network.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import lru_cache
+
+import msgspec
+
+from quorate.client.draft import Draft
+from quorate.crypto.digests import blob_digest
+from quorate.model.job import DEFAULT_LIMITS
+from quorate.model.job_parts.mpc_plan import PACKED_ENTRY, PACKED_PROTOCOL, PLAN_BYTES_MAX, Plan
+from quorate.model.serialization.codec import decode, encode
+from quorate.model.shares.mpc_owners import OWNERS_MEDIA
+from quorate.mpc.plans.checker import check
+from quorate.mpc.plans.cost import PlanCost, cost_of, estimate_run_ms
+from quorate.privacy.claims import FUEL_BUCKET_MIN, bucket
+from quorate.privacy.tier import PlanInputs
+
+
+def choose_engine(plan: Plan, protocol: int) -> Plan:
+    """Return the plan for the packed engine if that takes less fuel, and no more time or memory than is set aside."""
+    if protocol < PACKED_PROTOCOL or plan.is_packed:
+        return plan
+    packed = msgspec.structs.replace(plan, is_packed=True)
+    before, after = _cost(plan), _cost(packed)
+    gains = after.fuel < before.fuel and estimate_run_ms(after) <= estimate_run_ms(before)
+    return packed if gains and _memory_limit(after) <= _memory_limit(before) else plan
+
+
+def fit_engine(draft: Draft, protocol: int) -> Draft:
+    """Return the draft with the plan of `choose_engine`. Several owners have signed their plan, so theirs stays."""
+    is_full = len(draft.module) >= PLAN_BYTES_MAX - 64  # no room for the field
+    if draft.program.kind != "plan" or draft.input_media == OWNERS_MEDIA or is_full:
+        return draft
+    plan = decode(draft.module, Plan)
+    packed = choose_engine(plan, protocol)
+    if packed is plan:
+        return draft
+    before, after = _cost(plan), _cost(packed)
+    if draft.limits.fuel != bucket(before.fuel, FUEL_BUCKET_MIN):  # the node refuses it, and names the right fuel
+        return draft
+    limits = msgspec.structs.replace(draft.limits, fuel=bucket(after.fuel, FUEL_BUCKET_MIN))
+    if limits.memory_bytes == _memory_limit(before):
+        limits = msgspec.structs.replace(limits, memory_bytes=_memory_limit(after))
+    elif limits.memory_bytes < after.memory_bytes:
+        return draft
+    code = encode(packed)
+    program = msgspec.structs.replace(draft.program, digest=blob_digest(code), size_bytes=len(code), entry=PACKED_ENTRY)
+    return replace(draft, program=program, module=code, limits=limits, input=_with_plan(draft.input, code))
+
+
+@lru_cache(maxsize=2)
+def _cost(plan: Plan) -> PlanCost:
+    return cost_of(check(plan))
+
+
+def _memory_limit(cost: PlanCost) -> int:
+    return max(cost.memory_bytes, DEFAULT_LIMITS.memory_bytes)
+
+
+def _with_plan(given: bytes, plan: bytes) -> bytes:
+    if not given:  # a draft for a quote alone
+        return given
+    return msgspec.msgpack.encode(msgspec.structs.replace(msgspec.msgpack.decode(given, type=PlanInputs), plan=plan))
