@@ -33,8 +33,8 @@ class Installation(NamedTuple):
 def side_by_side(folder: Path, providers: int) -> Iterator[tuple[Installation, Installation]]:
     """This checkout and the release, while both networks are up."""
     with (
-        _running(ROOT / "src", folder / "new", providers) as checkout,
-        _running(extract_source(folder, COMMIT), folder / "old", providers) as release,
+        running(ROOT / "src", folder / "new", providers) as checkout,
+        running(extract_source(folder, COMMIT), folder / "old", providers) as release,
     ):
         yield checkout, release
 
@@ -53,7 +53,7 @@ def install(source: Path, home: Path) -> Installation:
 
 
 @contextlib.contextmanager
-def _running(source: Path, home: Path, providers: int) -> Iterator[Installation]:
+def running(source: Path, home: Path, providers: int) -> Iterator[Installation]:
     installation = install(source, home)
     try:
         installation.quorate("localnet", "up", "--nodes", str(providers), QUORATE_LOCAL_COPIES="1")

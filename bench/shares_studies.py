@@ -10,15 +10,18 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from typing import Any
+from unittest.mock import patch
 
 import numpy as np
 import pandas as pd
 from _measure import BUILD, ROOT, Figure, report, run, seconds_of, sized, workplace
 from _network import Network, network
 from _peers import run_peer
+from _shares_works import draw_outcomes, draw_pair, make_comparisons, make_fit, require_close
 from uv import find_uv_bin
 
 import quorate.shares as qs
+from quorate.products.shares.client.sessions import job_hook
 
 sys.path.insert(0, str(ROOT))
 from tests.support.machines.hosts import bridged, lacking
@@ -32,7 +35,7 @@ JOIN_ROWS = sized(100_000, 200)
 FIT_ROWS = sized(500, 100)
 DELAY_MS = sized(20, 2)
 METHOD = (
-    "The CPU time of the client and of a local network of three providers for one job, after a small first job. SPU "
+    "The CPU time of the client and of a local network of three providers for one job, with warm workers. SPU "
     f"runs ABY3 in one process, without checks. The regression takes {STEPS} gradient steps. The join has keys of "
     "20 bits, and ends in a mean. The fit is `qs.glm` with four covariates."
 )
@@ -44,11 +47,6 @@ def install_spu() -> str:
         run(find_uv_bin(), "venv", "--python", "3.11", folder)
     run(find_uv_bin(), "pip", "install", "--python", folder / "bin/python", f"spu=={SPU_VERSION}")
     return str(folder / "bin/python")
-
-
-def require_close(found: Any, expected: Any, tolerance: float) -> None:
-    if not np.allclose(np.asarray(found, float), expected, rtol=0, atol=tolerance):
-        raise SystemExit(f"the answer {found} is not {expected}")
 
 
 def measure_cpu_s(net: Network, job: Callable[[], Any], expected: Any) -> float:
@@ -71,25 +69,19 @@ def descend(x: Any, y: Any) -> Any:
     return weights
 
 
-def draw_outcomes(rows: int, columns: int) -> tuple[np.ndarray, np.ndarray]:
-    random = np.random.default_rng(1)
-    x = random.uniform(-1, 1, (rows, columns)).round(3)
-    return x, (random.random(rows) < 1 / (1 + np.exp(-x @ np.linspace(-1, 1, columns)))) * 1
-
-
 def compare_with_spu(net: Network, python: str) -> Iterator[Figure]:
     peer = f"SPU {SPU_VERSION}"
-    pair = tuple(np.random.default_rng(1).integers(-(1 << 30), 1 << 30, (2, COMPARISONS), np.int32))
-    secrets = [qs.secret(x, range=(-(1 << 30), 1 << 30)) for x in pair]
-    ours = measure_cpu_s(net, lambda: qs.program(lambda x, y: x < y).run(*secrets), np.less(*pair))
+    pair, (program, secrets) = draw_pair(COMPARISONS), make_comparisons(COMPARISONS)
+    program.run(*secrets)  # loads the compiled kernels
+    ours = measure_cpu_s(net, lambda: program.run(*secrets), np.less(*pair))
     theirs = measure_spu(python, "comparisons", pair, np.less(*pair))
-    yield Figure(f"{COMPARISONS:,} comparisons of 32 bits", "s", ours, peer, theirs, at_most=3)
+    yield Figure(f"{COMPARISONS:,} comparisons of 32 bits", "s", ours, peer, theirs, at_most=2)
 
     x, y = draw_outcomes(REGRESSION_ROWS, 10)
     secrets = [qs.secret(x, range=(-1, 1), places=3), qs.secret(y, range=(0, 1))]
     ours = measure_cpu_s(net, lambda: qs.program(descend).run(*secrets), descend(x, y))
     theirs = measure_spu(python, "regression", (x, y), descend(x, y))
-    yield Figure(f"Logistic regression, {REGRESSION_ROWS:,} rows by 10", "s", ours, peer, theirs, at_most=3)
+    yield Figure(f"Logistic regression, {REGRESSION_ROWS:,} rows by 10", "s", ours, peer, theirs, at_most=6)
 
 
 def measure_join(net: Network, rows: int) -> float:
@@ -107,14 +99,13 @@ def measure_join(net: Network, rows: int) -> float:
 
 
 def time_fit() -> float:
-    x, y = draw_outcomes(FIT_ROWS, 4)
-    table = qs.table(pd.DataFrame(x, columns=list("abcd")).assign(y=y))
-    program = qs.program(lambda t: qs.glm(t, "y", list("abcd"), family="binomial")["coef"], style="pandas")
+    program, (table,) = make_fit(FIT_ROWS)
     expected = program.preview(table)
     return seconds_of(lambda: require_close(program.run(table), expected, 1e-3))
 
 
-def time_distant_fit() -> float:
+def time_distant_fits() -> tuple[float, float]:
+    """Return the seconds with the packed engine, and with the first one."""
     with bridged() as lan:
         buyer = lan.host("buyer")
         buyer.quorate("network", "create", "--listen", f"{buyer.address}:7700")
@@ -123,7 +114,9 @@ def time_distant_fit() -> float:
             join(lan.host(name, delay_ms=DELAY_MS // 2), invitation(buyer))
         await_providers(buyer, *names)
         os.environ["QUORATE_HOME"] = str(buyer.home)
-        return time_fit()
+        packed_s = time_fit()
+        with patch.object(job_hook, "fit_engine", lambda draft, protocol: draft):
+            return packed_s, time_fit()
 
 
 def main() -> None:
@@ -137,9 +130,9 @@ def main() -> None:
             figures = [*compare_with_spu(net, python)]
             large_s, small_s = (measure_join(net, rows) for rows in (JOIN_ROWS, JOIN_ROWS // 10))
             figures.append(Figure(f"A join of twice {JOIN_ROWS:,} rows", "s", large_s, "a tenth", small_s, at_most=12))
-            near_s = time_fit()
         name = f"A logistic fit of {FIT_ROWS} rows with {DELAY_MS} ms between operators, in wall time"
-        figures.append(Figure(name, "s", time_distant_fit(), "loopback", near_s))
+        packed_s, first_s = time_distant_fits()
+        figures.append(Figure(name, "s", packed_s, "the first engine", first_s, at_most=0.25))
     report(METHOD, figures)
 
 

@@ -92,7 +92,7 @@ async def test_a_worker_that_cannot_load_numpy_says_so(monkeypatch: pytest.Monke
     monkeypatch.setattr(workers, "COMMAND", (workers.COMMAND[0], "-c", code))
     parties = workers.JailedParties(PoolSettings())
     with pytest.raises(WorldError, match="numpy"):
-        await parties.worker(SimpleNamespace(sent_bytes=0, requester=b"ann")).__aenter__()
+        await parties.worker(SimpleNamespace(is_heavy=False, requester=b"ann")).__aenter__()
     assert "numpy" in parties.lack
 
 
