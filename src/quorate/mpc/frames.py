@@ -87,16 +87,34 @@ def mark_of(message: bytes) -> bytes:
     return blob_digest(message)[:MARK_BYTES]
 
 
+_EMPTY_MARK = mark_of(b"")
+
+
 class SealedLine:
     """The encrypted connection to one peer in one attempt: AES-256-GCM with a key and a counter for each direction."""
 
     def __init__(self, trio: Trio, peer: int, attempt: int, nonces: Sequence[bytes]) -> None:
         self._agreement, self._attempt = trio.agreement, attempt
         self._out, self._in = (AESGCM(trio.key(peer, nonces, f"session frames {by}")) for by in (trio.place, peer))
-        self.sealed = self._opened = 0
+        self.sealed = self._opened = self._rounds = 0
         self.sent: list[bytes] = []
         self.received: list[bytes] = []
-        """The digests (marks) of the complete messages that were sent and received."""
+        """The digests (marks) of the complete messages that were sent and received, as far as a record holds them."""
+
+    def mark_sent(self, message: bytes) -> None:
+        """Begin a round with this message to the peer."""
+        self._rounds += 1
+        if self._rounds <= MARKED_ROUNDS_MAX:
+            self.sent.append(mark_of(message))
+
+    def mark_received(self, message: bytes) -> None:
+        """Record the peer's message of the current round, and empty ones for the rounds in which it sent no frame.
+
+        Only now is it certain that the peer has been through those rounds, so that its own record has them too.
+        """
+        self.received += [_EMPTY_MARK] * (min(self._rounds - 1, MARKED_ROUNDS_MAX) - len(self.received))
+        if self._rounds <= MARKED_ROUNDS_MAX:
+            self.received.append(mark_of(message))
 
     def seal(self, message: bytes, start: int) -> bytes:
         """Return the frame with the piece of `message` that begins at `start`. Past the end, that piece is empty."""
@@ -120,5 +138,4 @@ class SealedLine:
         return piece, FrameHead(*HEAD.unpack(head)).kind != PIECE or len(piece) < PIECE_BYTES
 
     def record(self) -> LineRecord:
-        sent, received = (b"".join(marks[:MARKED_ROUNDS_MAX]) for marks in (self.sent, self.received))
-        return LineRecord(sent=sent, received=received)
+        return LineRecord(sent=b"".join(self.sent), received=b"".join(self.received))

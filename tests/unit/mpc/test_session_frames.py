@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from quorate.errors import BadSeal
+from quorate.model.shares.mpc_session import MARK_BYTES, MARKED_ROUNDS_MAX
 from quorate.mpc.frames import PIECE_BYTES, SealedLine, Trio
 from quorate.mpc.session import Greeted, PartyPeer, SessionState, greeting_of, step
 
@@ -55,3 +56,16 @@ def test_a_party_asks_for_its_slot_after_those_ahead_have_theirs() -> None:
         state, _ = step(state, Greeted(peer, queued))
     assert state.slot == ""
     assert step(state, Greeted(2, replace(queued, stage="ready")))[0].slot == "asked"
+
+
+@pytest.mark.parametrize("heard_in", [(1, 4), (2, MARKED_ROUNDS_MAX - 1, MARKED_ROUNDS_MAX + 3), (MARKED_ROUNDS_MAX,)])
+def test_rounds_without_a_frame_are_recorded_as_empty_once_the_peer_has_passed_them(heard_in: tuple[int, ...]) -> None:
+    line, sender = SealedLine(ONE, 2, 1, NONCES), SealedLine(TWO, 1, 1, NONCES)
+    for number in range(1, max(heard_in) + 3):
+        line.mark_sent(b"own")
+        if number <= max(heard_in):
+            sender.mark_sent(b"%d" % number if number in heard_in else b"")
+        if number in heard_in:
+            line.mark_received(b"%d" % number)
+    assert line.record().received == sender.record().sent
+    assert len(line.record().received) == MARK_BYTES * min(max(heard_in), MARKED_ROUNDS_MAX)

@@ -127,6 +127,8 @@ class DirectRoutes(Routes):
                 return
             if frame is not None:
                 self._sessions[0].lane(sender, 0, Channel.MESSAGES).heard()
+                if channel is Channel.PARTIES:  # A thread for sending would cost each round more than its encryption.
+                    self._sessions[0].lane(sender, 0, channel).heard()
                 self._above.frame(sender, channel, frame)
 
     def token(self, session: Session, node: NodeId, word: str, is_up: bool) -> None:

@@ -13,7 +13,7 @@ from quorate.execute.parties.task import PartyTask
 from quorate.model.shares.mpc_session import SessionRecord
 from quorate.model.units import NodeId
 from quorate.mpc import session
-from quorate.mpc.frames import GREETING, PIECE_BYTES, FrameHead, SealedLine, head_of, mark_of
+from quorate.mpc.frames import GREETING, PIECE_BYTES, FrameHead, SealedLine, head_of
 from quorate.mpc.session import FrameLost, Greeted, PartyPeer, SessionEvent, SessionState, SessionTick, Worked
 from quorate.ports import Transport
 
@@ -147,7 +147,7 @@ class PartySession:
             return {}
         self._rounds += 1
         for peer, line in self._lines.items():
-            line.sent.append(mark_of(messages[peer]))
+            line.mark_sent(messages[peer])
             self._sent_bytes += len(messages[peer])
         targets = self._pair_peers(messages)
         pieces: dict[int, list[bytes]] = {peer: [] for peer in targets}
@@ -192,9 +192,7 @@ class PartySession:
             pieces[peer].append(piece)
             if is_last and peer not in whole:
                 whole[peer] = b"".join(pieces[peer])
-                # Only now is it certain that the peer has been through the rounds in which it sent us no frame.
-                line.received += [mark_of(b"")] * (self._rounds - 1 - len(line.received))
-                line.received.append(mark_of(whole[peer]))
+                line.mark_received(whole[peer])
         return all(self.state.peers[peer].has_ended for peer in self.awaited)
 
     def record(self, has_result: bool, out_of_range: int | None = None) -> SessionRecord:
