@@ -105,7 +105,7 @@ def time_fit() -> float:
 
 
 def time_distant_fits() -> tuple[float, float]:
-    """Return the seconds with the packed engine, and with the first one."""
+    """Return the seconds with the packed engine, and with the unpacked one."""
     with bridged() as lan:
         buyer = lan.host("buyer")
         buyer.quorate("network", "create", "--listen", f"{buyer.address}:7700")
@@ -131,8 +131,8 @@ def main() -> None:
             large_s, small_s = (measure_join(net, rows) for rows in (JOIN_ROWS, JOIN_ROWS // 10))
             figures.append(Figure(f"A join of twice {JOIN_ROWS:,} rows", "s", large_s, "a tenth", small_s, at_most=12))
         name = f"A logistic fit of {FIT_ROWS} rows with {DELAY_MS} ms between operators, in wall time"
-        packed_s, first_s = time_distant_fits()
-        figures.append(Figure(name, "s", packed_s, "the first engine", first_s, at_most=0.25))
+        packed_s, unpacked_s = time_distant_fits()
+        figures.append(Figure(name, "s", packed_s, "the unpacked engine", unpacked_s, at_most=0.25))
     report(METHOD, figures)
 
 

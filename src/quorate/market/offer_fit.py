@@ -15,6 +15,7 @@ from quorate.model.contracts.contract import BYTECODE_BYTES_MAX
 from quorate.model.demands import Demands
 from quorate.model.dispute import JOB_BYTES_MAX
 from quorate.model.job import Job, JobCore
+from quorate.model.job_parts.mpc_plan import ENTRY_NEEDS
 from quorate.model.offer import GPU_JAIL, ON_RAY, TIER_CLASSES, Offer, tiers_of
 from quorate.model.program import Program
 from quorate.model.runs.workspace import SEGMENT_PROTOCOL
@@ -201,9 +202,9 @@ def _check_segment(core: JobCore, offer: Offer) -> str:
 
 
 def _check_plan_entry(core: JobCore, offer: Offer) -> str:
-    lack = "cannot check ranges or sort" if core.program.needs_study_gates else "has no packed engine to compute"
-    is_too_old = offer.protocol < core.program.plan_protocol
-    return f"speaks protocol {offer.protocol}, which {lack} on shares" if is_too_old else ""
+    if offer.protocol >= core.program.plan_protocol:
+        return ""
+    return f"speaks protocol {offer.protocol}, which is too old for a job that {ENTRY_NEEDS[core.program.entry].does}"
 
 
 RULES: tuple[tuple[str, str, Callable[[JobCore, Offer], str]], ...] = (
@@ -219,5 +220,5 @@ RULES: tuple[tuple[str, str, Callable[[JobCore, Offer], str]], ...] = (
     ("ray", "no_ray", _check_ray),
     ("simulated", "allow", _check_simulated),
     ("segment", "segment", _check_segment),
-    ("study gates", "program", _check_plan_entry),
+    ("plan entry", "program", _check_plan_entry),
 )

@@ -100,7 +100,7 @@ class Program(Value, frozen=True, tag="program"):
 
     @property
     def needs_study_gates(self) -> bool:
-        """Whether the program is a plan that checks ranges or sorts, which older providers cannot run."""
+        """Whether the program is a plan that checks ranges or sorts, without the packed engine."""
         return self.kind == PLAN and self.entry == STUDY_ENTRY
 
     @property

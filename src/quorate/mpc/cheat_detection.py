@@ -38,12 +38,11 @@ def check(peers: Peers, shares: Sequence[PendingShare]) -> list[CheckedShare]:
     return [CheckedShare(share.residues) for share in shares]
 
 
-def check_part(peers: Peers, part: Residues) -> None:
+def check_part(peers: Peers, part: Residues, coin: Noise) -> None:
     """Raise Abort unless the client's three shares of each value are consistent, that is, points on one line.
 
     Without this check, a client could make an honest party look like a cheater.
     """
-    coin = peers.coin()
     while part.shape[1] > 1:
         part = field.dots(part, coin.residues(len(part), min(part.shape[1], BLOCK)))
     peers.open(CheckedShare(field.combine((1, part), (1, peers.random(*part.shape)))), "shares")

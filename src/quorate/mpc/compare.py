@@ -1,5 +1,7 @@
 """Computes the sign of secret values. Plans build comparison, maximum, argmax, ReLU and lookup from it.
 
+The packed engine does this in `packed/signs.py`, except for values above 60 bits and in range checks.
+
 A secret equals its opened, masked value minus the three parts of the mask. Each part is known to one pair of parties,
 so shares of its bits need no messages, and a binary adder computes the highest bit of the sum. The adder's gates are
 ordinary products, which `cheat_detection.check` verifies. A "lane" holds the residues modulo one prime.

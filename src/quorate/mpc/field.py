@@ -39,7 +39,7 @@ def accelerate() -> bool:
         combine(*[(1, matmul(times(word, word), word))] * count)
     rows = np.ones((64, 1), np.uint64)
     kernels.transpose_bits(rows)
-    kernels.count_odd(*[rows] * 6, np.zeros((64, 64), np.uint64))
+    kernels.count_odd((rows,) * 6, np.zeros((64, 64), np.uint64))
     kernels.sum_signs(*[rows[0]] * 3, rows.ravel(), True, np.empty(4, np.uint64))
     return True
 

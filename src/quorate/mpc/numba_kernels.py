@@ -113,18 +113,22 @@ def gram(x: np.ndarray, y: np.ndarray, out: np.ndarray, prime: int) -> None:
         _gram(np.ascontiguousarray(x), np.ascontiguousarray(y), out, prime)
 
 
+@njit
+def _swap_blocks(low: Any, high: Any, size: Any) -> None:
+    step, mask = uint64(size), uint64(0xFFFFFFFFFFFFFFFF) // uint64((1 << size) + 1)
+    for at in range(len(low)):
+        swapped = (low[at] >> step ^ high[at]) & mask
+        high[at] ^= swapped
+        low[at] ^= swapped << step
+
+
 @_kernel(types.void(uint64[:, ::1]))
 def transpose_bits(rows: Any) -> None:
     for start in range(0, rows.shape[1], 64):  # so that a block stays in the processor's cache
         for size in (32, 16, 8, 4, 2, 1):
-            step, mask = uint64(size), uint64(0xFFFFFFFFFFFFFFFF) // uint64((1 << size) + 1)
             for row in range(64):
                 if not row & size:
-                    low, high = rows[row, start : start + 64], rows[row + size, start : start + 64]
-                    for at in range(len(low)):
-                        swapped = (low[at] >> step ^ high[at]) & mask
-                        high[at] ^= swapped
-                        low[at] ^= swapped << step
+                    _swap_blocks(rows[row, start : start + 64], rows[row + size, start : start + 64], size)
 
 
 @intrinsic
@@ -132,8 +136,9 @@ def _count_bits(_: Any, word: Any) -> Any:
     return uint64(uint64), lambda context, builder, signature, arguments: builder.ctpop(arguments[0])
 
 
-@_kernel(types.void(*[_MATRIX] * 6, uint64[:, ::1]))
-def count_odd(a: Any, b: Any, c: Any, d: Any, e: Any, f: Any, out: Any) -> None:
+@_kernel(types.void(types.UniTuple(uint64[:, ::1], 6), uint64[:, ::1]))
+def count_odd(matrices: Any, out: Any) -> None:
+    a, b, c, d, e, f = matrices
     for start in range(0, a.shape[1], 256):
         for k, m in np.ndindex(out.shape):
             total = uint64(0)

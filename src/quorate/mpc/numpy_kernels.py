@@ -126,15 +126,13 @@ def transpose_bits(rows: np.ndarray) -> None:
         low ^= swapped << size
 
 
-def count_odd(
-    a: np.ndarray, b: np.ndarray, c: np.ndarray, d: np.ndarray, e: np.ndarray, f: np.ndarray, out: np.ndarray
-) -> None:
-    """Add to out[k, m] the number of set bits in the row a[k] & b[m] ^ c[k] & d[m] ^ e[k] ^ f[m]."""
-    step = 2 * PIECE // len(a)
-    for start in range(0, a.shape[1], step):
-        a_, b_, c_, d_, e_, f_ = (np.ascontiguousarray(x[:, start : start + step]) for x in (a, b, c, d, e, f))
-        for k in range(len(a)):
-            out[k] += np.bitwise_count(a_[k] & b_ ^ c_[k] & d_ ^ e_[k] ^ f_).sum(1, dtype=np.uint16)
+def count_odd(matrices: tuple[np.ndarray, ...], out: np.ndarray) -> None:
+    """For the `matrices` a to f, add to out[k, m] the number of set bits in a[k] & b[m] ^ c[k] & d[m] ^ e[k] ^ f[m]."""
+    step = 2 * PIECE // len(out)
+    for start in range(0, matrices[0].shape[1], step):
+        a, b, c, d, e, f = (np.ascontiguousarray(x[:, start : start + step]) for x in matrices)
+        for k in range(len(out)):
+            out[k] += np.bitwise_count(a[k] & b ^ c[k] & d ^ e[k] ^ f).sum(1, dtype=np.uint16)
 
 
 def sum_signs(

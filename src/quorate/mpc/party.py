@@ -30,7 +30,7 @@ from quorate.mpc.rounds import Exchange, Factors, Peers, PendingShare, shifted
 from quorate.mpc.sharing import Noise
 from quorate.mpc.shuffle import permute
 from quorate.mpc.sorting import rank
-from quorate.mpc.steps import together
+from quorate.mpc.steps import Step, together
 
 
 class Finished(NamedTuple):
@@ -71,7 +71,10 @@ def run(
         outputs = _Evaluation(circuit, peers, inputs).outputs(order)
         tags = _Evaluation(circuit, peers, keyed_inputs, key).outputs(order)
     else:
-        check_part(peers, shares)
+        coin = peers.coin()
+        check_part(peers, shares, coin)
+        if plan.is_packed:
+            peers.reseed(coin)
         outputs = _Evaluation(circuit, peers, inputs).outputs(order)
         blocks = field.padded(outputs.residues, order.key_elements).reshape(lanes, -1, order.key_elements)
         (tags,) = peers.multiply([Factors("matmul", blocks, key[:, :, None])])
@@ -159,7 +162,8 @@ class _Evaluation:
         return [shares[at] for at in range(len(gates))]
 
     def _packed(self, gates: list[Gate], batches: PackedBatches) -> dict[int, PendingShare]:
-        kinds = partial(shifts.shift, opened_lanes=1), partial(shifts.shift, opened_lanes=2), partial(signs.negative)
+        narrow, wide = (partial(shifts.shift, opened_lanes=lanes) for lanes in (1, 2))
+        kinds: list[Callable[..., Step[list[Residues]]]] = [narrow, wide, signs.negative]
         steps = []
         for batch, kind in zip(batches, kinds, strict=True):
             if chosen := [gates[at] for at in batch]:

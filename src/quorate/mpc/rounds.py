@@ -2,6 +2,8 @@
 
 docs/adr/secret-shares.md states the four numbered rules that keep a cheating party from learning anything. `Noise` is a
 seeded random stream, of which each pair of parties shares one. `lanes` is the number of primes in use.
+
+The methods that end in -ing return a `Step`, which can share its rounds with others. The packed engine uses them.
 """
 
 from __future__ import annotations
@@ -30,7 +32,7 @@ Exchange = Callable[[Mapping[int, bytes]], Mapping[int, bytes]]
 @final
 @dataclass(frozen=True)
 class PendingShare:
-    """A share that may depend on an unverified product, and therefore must not be opened."""
+    """A share that may depend on an unverified product, and therefore must not be opened under a narrow mask."""
 
     residues: Residues
 
@@ -64,12 +66,12 @@ class Factors(NamedTuple):
 
 
 class AndGates(NamedTuple):
-    """The AND gates of x and y, as shares of bits. `rest` and `pads` are e and f of `packed/and_check.py`."""
+    """The AND gates of x and y, as shares of bits. `packed/and_check.py` explains e and f."""
 
     x: np.ndarray
     y: np.ndarray
-    rest: np.ndarray
-    pads: np.ndarray
+    e: np.ndarray
+    f: np.ndarray
 
 
 class Claim(NamedTuple):
@@ -110,6 +112,15 @@ class Peers:
         except StopIteration as end:
             result: T = end.value
             return result
+
+    def reseed(self, coin: Noise) -> None:
+        """Derive the pairs' further noise from their noise so far, and from a coin.
+
+        Otherwise the party that greets last could try nonces until its noise makes a packed `shift` round its way.
+        """
+        common = field.to_bytes(coin.residues(1, COIN_ELEMENTS))
+        for peer, noise in self.noise.items():
+            self.noise[peer] = Noise(digest("reseed", field.to_bytes(noise.residues(1, COIN_ELEMENTS)), common), "pair")
 
     def _exchange_round(self, to_following: bytes, to_previous: bytes) -> tuple[bytes, bytes]:
         received = self._exchange({self.following: to_following, self.previous: to_previous})
@@ -186,7 +197,7 @@ class Peers:
     def opening(self, share: Residues, reason: AbortReason = "opening") -> Step[Residues]:
         """Reveal a value: exchange shares with both peers, and abort unless the three are on one line (rule 2).
 
-        The value must be checked, or have a mask that is uniform in the whole field.
+        No type guards this. Only `open` may call it, and `packed/addends.py`, whose masks are uniform in the field.
         """
         message = field.to_bytes(share)
         from_following, from_previous = yield message, message

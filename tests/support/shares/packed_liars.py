@@ -31,7 +31,7 @@ def flip_ands(monkeypatch, liar, number, flips):
             step.send(heard)
         except StopIteration as end:
             end.value[bits.PREVIOUS] ^= errors
-            peers.unchecked_ands[-1].rest[bits.PREVIOUS] ^= errors.ravel()
+            peers.unchecked_ands[-1].e[bits.PREVIOUS] ^= errors.ravel()
             return end.value
 
     monkeypatch.setattr(bits, "and_bits", and_bits)

@@ -32,7 +32,7 @@ def plan_of(*steps: PlanStep, size: int = 4, high: int = 7) -> Plan:
 
 PLAN = plan_of(PRODUCT, PlanStep("less", (2, 0), ()))
 ROUNDS = cost_of(check(replace(PLAN, is_packed=True))).rounds
-"""Under the newest protocol. The first engine takes a few more."""
+"""Under the newest protocol. The unpacked engine takes a few more."""
 ANSWER = [(X * Y).tolist(), (X * Y < X).tolist()]
 MOMENTS = ("greeting", "slot", 0, 1, 2, ROUNDS // 3, ROUNDS // 2, ROUNDS - 1, "claim", "delivery")
 """When a provider is killed: just before it would do that, or send the frames of that round."""

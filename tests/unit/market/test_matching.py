@@ -276,7 +276,7 @@ def test_every_rule_is_tried_here() -> None:
     tried = {item[0] for item in REMOVALS} | {"privacy", "jail", "suite", "standing", "reputation", "party", "segment"}
     tried.add("operators")  # tests/world/market/test_operators.py
     tried.add("enclave code")  # tests/unit/enclave/test_enclave_terms.py
-    tried.add("study gates")  # tests/products/shares/world/test_range_checks.py
+    tried.add("plan entry")  # tests/products/shares/world/test_range_checks.py
     tried.add("bond")  # tests/world/ledger/test_bonds.py
     tried.add("function")  # tests/world/market/test_functions.py
     tried.add("proof")  # tests/world/jobs/test_proved_jobs.py

@@ -8,12 +8,23 @@ import numpy as np
 import pytest
 from tests.support.shares.packed_liars import add_to_reshares, flip_ands, remove_the_check
 from tests.support.shares.share_liars import neighbours
-from tests.support.shares.share_runs import Listener, ends_of, inputs_for, outputs_of, packed, plan_of, signed
+from tests.support.shares.share_runs import (
+    SEED,
+    Listener,
+    ends_of,
+    inputs_for,
+    outputs_of,
+    packed,
+    plan_of,
+    secrets_of,
+    signed,
+)
 from tests.unit.mpc.test_views import CHI_SQUARE_MAX
 
 from quorate.model.job_parts.mpc_plan import PlanInput
 from quorate.model.shares.mpc_session import PLACES
-from quorate.mpc import cheat_detection, field
+from quorate.mpc import cheat_detection, dealer, field
+from quorate.mpc.local_parties import run_three
 from quorate.mpc.packed import addends, bits, shifts, signs
 from quorate.mpc.plans.checker import check
 from quorate.mpc.rounds import Peers
@@ -218,3 +229,14 @@ def test_the_opened_bits_of_a_comparison_are_uniform_even_without_a_party_s_own_
     ends_of(plan, [np.full(6400, 5)])
     ones = bits.unpack(opened[0] ^ masks[place][0] ^ masks[place][1], 6400).sum()
     assert (abs(ones - 3200) < 200) == is_masked
+
+
+def test_party_one_cannot_foresee_a_rounding_from_its_own_two_seeds():
+    """Otherwise it could try nonces until it likes the result. Only the seed of the two other parties changes here."""
+    plan = packed(plan_of([signed(30, ROWS)], ("shift", (0,), 16)))
+    parts = dealer.deal(plan, inputs_for(plan), SEED)
+    one, other = (
+        outputs_of(plan, run_three(plan, parts, secrets_of() | {(2, 3): secrets_of(attempt)[2, 3]}))
+        for attempt in (1, 2)
+    )
+    assert np.mean(np.array(one) != np.array(other)) > 0.2

@@ -127,7 +127,7 @@ class DirectRoutes(Routes):
                 return
             if frame is not None:
                 self._sessions[0].lane(sender, 0, Channel.MESSAGES).heard()
-                if channel is Channel.PARTIES:  # A thread for sending would cost each round more than its encryption.
+                if channel is Channel.PARTIES:  # keeps the frames of a long session from being queued for a thread
                     self._sessions[0].lane(sender, 0, channel).heard()
                 self._above.frame(sender, channel, frame)
 

@@ -434,10 +434,10 @@ class Submitter:
         vote_protocol = NAMED_VOTE_PROTOCOL if any(draft.votes_on_files for draft in drafts) else 0
         chain_protocol = SEGMENT_PROTOCOL if any(draft.segment for draft in drafts) else 0
         disk_protocol = SCRATCH_PROTOCOL if any(draft.scratch_bytes for draft in drafts) else 0
-        plan_protocol = PACKED_PROTOCOL if any(draft.tier.is_joint for draft in drafts) else 0
+        shares_protocol = PACKED_PROTOCOL if any(draft.tier.is_joint for draft in drafts) else 0
         wait_protocol = WAIT_PROTOCOL if waits else 0
         protocol = await self.learn_protocol(
-            max(needed, vote_protocol, chain_protocol, disk_protocol, plan_protocol, wait_protocol)
+            max(needed, vote_protocol, chain_protocol, disk_protocol, shares_protocol, wait_protocol)
         )
         for least, feature, field in (
             (vote_protocol, "a vote on named files", "vote_on"),
@@ -450,7 +450,8 @@ class Submitter:
                     fix="omit this option, or have all nodes install Quorate 0.7.0 and the founder run quorate "
                     "network upgrade",
                 )
-        for needs in (ENTRY_NEEDS[draft.program.entry] for draft in drafts if protocol < draft.program.plan_protocol):
+        if too_new := [draft.program for draft in drafts if protocol < draft.program.plan_protocol]:
+            needs = ENTRY_NEEDS[too_new[0].entry]
             raise OtherVersion(
                 f"this computation {needs.does} on secret shares, which needs protocol {needs.protocol}, but the "
                 f"network has {protocol}",

@@ -55,7 +55,7 @@ def _fold_bit_positions(peers: Peers, gates: AndGates) -> tuple[np.ndarray, np.n
     scales = [peers.pair_weight(peer) for peer in (peers.following, peers.previous)]
     own = x[PREVIOUS], y[FOLLOWING], y[PREVIOUS], x[FOLLOWING], e[PREVIOUS], f[FOLLOWING]
     odd = np.zeros((WORD_BITS, WORD_BITS), np.uint64)
-    field.kernels.count_odd(*map(slice_bits, own), odd)
+    field.kernels.count_odd(tuple(map(slice_bits, own)), odd)
     shares = peers.reshare(field.combine((scales[0] * scales[1], odd.reshape(1, -1)))).residues.reshape(odd.shape)
     np.fill_diagonal(shares, 0)  # This is the claim: no gate has an odd sum.
     matrix = field.combine((-2 * AND_TERMS, shares[None]), plus=AND_TERMS * len(PLACES) * words)

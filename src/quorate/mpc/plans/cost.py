@@ -34,7 +34,7 @@ COPIES = 8
 MASKED_BYTES = 512
 """The memory for one masked element, whose opened value and mask parts are Python integers."""
 AND_COPIES = 8
-"""The words that a party keeps for each word of AND gates. The check needs four times as many."""
+"""The words that a party keeps for each word of AND gates. The check takes three times as many again."""
 SCRATCH_BYTES = 24 * MIB  # the fixed part of a party's memory
 RUN_MS = 60_000  # the base of the computed time limit
 ROUND_MS = 300  # added to it for each round of communication
@@ -138,8 +138,10 @@ class _Tally:
         self.unchecked_ands = 0
 
     def open(self, circuit: Circuit, gates: list[Gate]) -> None:
-        narrow, wide, signs = ([gates[at] for at in batch] for batch in batch_packed(circuit, gates))
-        gates = [gate for gate in gates if not (circuit.plan.is_packed and gate.is_packable)]
+        batches = batch_packed(circuit, gates)
+        narrow, wide, signs = ([gates[at] for at in batch] for batch in batches)
+        packed = set().union(*batches)
+        gates = [gate for at, gate in enumerate(gates) if at not in packed]
         checked = [gate for gate in gates if gate.kind == "check_range"]
         for batch in batch_range_checks(checked):
             self.check_ranges([(piece.size, checked[piece.gate].attributes[0]) for piece in batch])
@@ -153,7 +155,7 @@ class _Tally:
                 self.open_positions(self.lanes, rows, 0 if gate.attributes[0] else columns)
                 if gate.attributes[0]:
                     self.shuffle(self.lanes, rows, columns)
-        if narrow or wide or signs:
+        if packed:
             self.packed(sum(gate.size for gate in narrow), sum(gate.size for gate in wide), signs)
 
     def packed(self, narrow: int, wide: int, signs: list[Gate]) -> None:

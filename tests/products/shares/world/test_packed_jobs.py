@@ -25,12 +25,15 @@ import quorate.shares as qs
 from quorate import errors
 from quorate.model.job_parts.mpc_plan import Plan
 from quorate.model.serialization.codec import decode
+from quorate.mpc.blame import records_of
+from quorate.mpc.frames import PIECE_BYTES
 from quorate.mpc.plans.checker import check as check_plan
 from quorate.mpc.plans.cost import cost_of
 from quorate.products.shares.client.drafts import draft_of
 from quorate.products.shares.client.engine_choice import choose_engine, fit_engine
 from quorate.products.shares.client.owners.propose import study_of
 from quorate.products.shares.node.engine import PartyHost
+from quorate.products.shares.node.session import PartySession
 from quorate.receipt.parsed_receipt import ParsedReceipt
 from quorate.receipt.verify import check
 
@@ -149,6 +152,43 @@ def test_a_lie_in_any_round_is_blamed_on_the_liar():
             found = await world.customers[0].blame(job)
             assert (number, found.finding, found.operators) == (number, "liar", (ROGUE,))
 
+    play(story, providers=3, shares=True)
+
+
+@pytest.mark.parametrize("trick", ["drives_one_peer_ahead", "sends_an_endless_message"])
+def test_a_liar_cannot_make_the_honest_parties_accuse_each_other(trick, monkeypatch):
+    """In rounds with frames in one direction, what an honest party sends to the other is paced by the liar's frames."""
+    plan = plan_of(
+        [signed(1, 4), signed(9, 40_000)],
+        ("multiply", (0, 0)),
+        *(("multiply", (at, 0)) for at in range(2, 30)),
+        ("absolute", (1,)),
+        outputs=2,
+    )
+    real = PartySession.exchange
+
+    async def exchange(talk, messages):
+        if talk.trio.place != 1 or talk._rounds < (1 if trick == "drives_one_peer_ahead" else 2):
+            return await real(talk, messages)
+        if trick == "drives_one_peer_ahead":  # Party 2 waits for ever in this round, and party 3 gets its products.
+            false = [messages[3], *[bytes(32)] * 20]
+        else:
+            false = [bytes(2 * PIECE_BYTES)]
+        for message in false:
+            talk._send(3, talk._lines[3].seal(message, 0))
+            await asyncio.sleep(0.2)
+        return await asyncio.sleep(99)
+
+    async def story(world):
+        job = await failed(world, 40, draft_of(plan, inputs_for(plan), run_ms=10_000))
+        evidence = await world.customers[0].shares.evidence(job)
+        assert await entry_of(world, job) == "packed"
+        records = records_of(evidence.logs)
+        assert not any(records[at].fault == "garbled" and records[at].peer != 1 for at in (2, 3))
+        assert records[3].lines[1].sent.startswith(records[2].lines[1].received)
+        assert records[3].rounds > (5 if trick == "drives_one_peer_ahead" else 2)
+
+    monkeypatch.setattr(PartySession, "exchange", exchange)
     play(story, providers=3, shares=True)
 
 

@@ -55,7 +55,7 @@ ROGUE = "operator-0"
 played = partial(play, providers=3, shares=True)
 
 
-@pytest.fixture(autouse=True, params=[14, 15], ids=["first engine", "packed engine"])
+@pytest.fixture(autouse=True, params=[14, 15], ids=["unpacked engine", "packed engine"])
 def engine(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(played.keywords, "protocol", request.param)
 

@@ -17,6 +17,7 @@ from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import PAYMENT_ERRORS, SYSTEM_ERRORS, Kind, epilogue
 from quorate.cli.options.job_options import TableFileOptions
 from quorate.cli.terminal import foreground, render
+from quorate.model.job_parts.mpc_plan import ENTRY_NEEDS
 
 if TYPE_CHECKING:
     from quorate.cli.options.option_cache import PreparedApp
@@ -89,15 +90,17 @@ def propose(
 
     async def work(client: Client) -> int:
         chosen = proposing.ProposalTerms(owners, terms.least, terms.operators, terms.hours)
-        reading = (await proposing.propose(client, folder, proposed, chosen)).reading(None)
+        made = await proposing.propose(client, folder, proposed, chosen)
+        reading = made.reading(None)
         if output.json:
             render.say_json({"proposal": reading.id, "folder": str(folder), "reading": reading.lines})
             return 0
         _show(reading)
         own = " TABLE" if len(owners) < len(proposed.columns) else ""
+        needs = ENTRY_NEEDS.get(made.papers.inputs.plan.entry)
+        others = f"the other owners, with release {needs.release} or later," if needs else "the other owners"
         _field(
-            "next",
-            f"the other owners run: quorate shares join {folder} TABLE; you run: quorate shares gather {folder}{own}",
+            "next", f"{others} run: quorate shares join {folder} TABLE; you run: quorate shares gather {folder}{own}"
         )
         return 0
 

@@ -21,7 +21,7 @@ from quorate.model.program import Program
 from quorate.model.serialization.codec import encode
 from quorate.mpc.plans.arrays import require_inputs
 from quorate.mpc.plans.checker import check
-from quorate.mpc.plans.cost import cost_of, estimate_run_ms
+from quorate.mpc.plans.cost import PlanCost, cost_of, estimate_run_ms
 from quorate.privacy.claims import FUEL_BUCKET_MIN, bucket
 from quorate.privacy.tier import PlanInputs
 from quorate.privacy.tiers import tier_named
@@ -41,6 +41,14 @@ class PlanOptions(TypedDict, total=False):
     name: str
     listed_name: str
     labels: Mapping[str, str]
+
+
+def memory_limit_for(cost: PlanCost) -> int:
+    return max(cost.memory_bytes, DEFAULT_LIMITS.memory_bytes)
+
+
+def fuel_limit_for(cost: PlanCost) -> int:
+    return bucket(cost.fuel, FUEL_BUCKET_MIN)
 
 
 def draft_of(plan: Plan, arrays: Sequence[NDArray[Any]], finish: bytes = b"", **options: Unpack[PlanOptions]) -> Draft:
@@ -87,8 +95,8 @@ def plan_draft(plan: Plan, code: bytes, **options: Unpack[PlanOptions]) -> Draft
     if (run_ms := options.get("run_ms")) is None:
         run_ms = estimate_run_ms(cost)
     limits = ResourceLimits(
-        memory_bytes=max(cost.memory_bytes, DEFAULT_LIMITS.memory_bytes),
-        fuel=bucket(cost.fuel, FUEL_BUCKET_MIN),
+        memory_bytes=memory_limit_for(cost),
+        fuel=fuel_limit_for(cost),
         run_ms=run_ms,
         output_bytes=max(cost.result_bytes, DEFAULT_LIMITS.output_bytes),
     )

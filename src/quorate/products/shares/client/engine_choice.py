@@ -12,14 +12,15 @@ import msgspec
 
 from quorate.client.draft import Draft
 from quorate.crypto.digests import blob_digest
-from quorate.model.job import DEFAULT_LIMITS
 from quorate.model.job_parts.mpc_plan import PACKED_ENTRY, PACKED_PROTOCOL, PLAN_BYTES_MAX, Plan
 from quorate.model.serialization.codec import decode, encode
 from quorate.model.shares.mpc_owners import OWNERS_MEDIA
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.cost import PlanCost, cost_of, estimate_run_ms
-from quorate.privacy.claims import FUEL_BUCKET_MIN, bucket
 from quorate.privacy.tier import PlanInputs
+from quorate.products.shares.client.drafts import fuel_limit_for, memory_limit_for
+
+FIELD_BYTES = 11  # what `is_packed` adds to an encoded plan
 
 
 def choose_engine(plan: Plan, protocol: int) -> Plan:
@@ -29,24 +30,23 @@ def choose_engine(plan: Plan, protocol: int) -> Plan:
     packed = msgspec.structs.replace(plan, is_packed=True)
     before, after = _cost(plan), _cost(packed)
     gains = after.fuel < before.fuel and estimate_run_ms(after) <= estimate_run_ms(before)
-    return packed if gains and _memory_limit(after) <= _memory_limit(before) else plan
+    return packed if gains and memory_limit_for(after) <= memory_limit_for(before) else plan
 
 
 def fit_engine(draft: Draft, protocol: int) -> Draft:
     """Return the draft with the plan of `choose_engine`. Several owners have signed their plan, so theirs stays."""
-    is_full = len(draft.module) >= PLAN_BYTES_MAX - 64  # no room for the field
-    if draft.program.kind != "plan" or draft.input_media == OWNERS_MEDIA or is_full:
+    if draft.input_media == OWNERS_MEDIA or len(draft.module) + FIELD_BYTES > PLAN_BYTES_MAX:
         return draft
     plan = decode(draft.module, Plan)
     packed = choose_engine(plan, protocol)
     if packed is plan:
         return draft
     before, after = _cost(plan), _cost(packed)
-    if draft.limits.fuel != bucket(before.fuel, FUEL_BUCKET_MIN):  # the node refuses it, and names the right fuel
+    if draft.limits.fuel != fuel_limit_for(before):  # the node refuses it, and names the right fuel
         return draft
-    limits = msgspec.structs.replace(draft.limits, fuel=bucket(after.fuel, FUEL_BUCKET_MIN))
-    if limits.memory_bytes == _memory_limit(before):
-        limits = msgspec.structs.replace(limits, memory_bytes=_memory_limit(after))
+    limits = msgspec.structs.replace(draft.limits, fuel=fuel_limit_for(after))
+    if limits.memory_bytes == memory_limit_for(before):
+        limits = msgspec.structs.replace(limits, memory_bytes=memory_limit_for(after))
     elif limits.memory_bytes < after.memory_bytes:
         return draft
     code = encode(packed)
@@ -57,10 +57,6 @@ def fit_engine(draft: Draft, protocol: int) -> Draft:
 @lru_cache(maxsize=2)
 def _cost(plan: Plan) -> PlanCost:
     return cost_of(check(plan))
-
-
-def _memory_limit(cost: PlanCost) -> int:
-    return max(cost.memory_bytes, DEFAULT_LIMITS.memory_bytes)
 
 
 def _with_plan(given: bytes, plan: bytes) -> bytes:

@@ -11,14 +11,18 @@ from dataclasses import dataclass, field
 from quorate.errors import PeerError
 from quorate.execute.parties.task import PartyTask
 from quorate.model.shares.mpc_session import SessionRecord
-from quorate.model.units import NodeId
+from quorate.model.units import KIB, NodeId
 from quorate.mpc import session
 from quorate.mpc.frames import GREETING, PIECE_BYTES, FrameHead, SealedLine, head_of
 from quorate.mpc.session import FrameLost, Greeted, PartyPeer, SessionEvent, SessionState, SessionTick, Worked
 from quorate.ports import Transport
 
-WAITING_MAX = 3
-"""The most queued frames per peer. Each party awaits a piece before it sends the next, and there are three parties."""
+ONE_WAY_BYTES_MAX = 64 * KIB
+ONE_WAY_ROUNDS_MAX = 8
+"""In the packed engine, a round whose short message goes to one peer has no empty frame to the other. This many such
+rounds may follow each other. Without a limit, a liar could drive one honest party ahead until it floods the other."""
+WAITING_MAX = ONE_WAY_ROUNDS_MAX + 2
+"""The most queued frames per peer. Outside those rounds, an honest peer awaits our piece before it sends its next."""
 
 
 @dataclass
@@ -55,7 +59,7 @@ class PartySession:
         self.awaited: list[int] = []
         self.unchecked = b""
         self.nonces: tuple[bytes, ...] = ()
-        self._attempt = self._rounds = self._sent_bytes = 0
+        self._attempt = self._rounds = self._sent_bytes = self._one_way_rounds = 0
         self._lines: dict[int, SealedLine] = {}
         self._inboxes = {peer: _Inbox() for peer in trio.peers}
         self._heard: set[int] = set()
@@ -134,7 +138,7 @@ class PartySession:
         assert self._attempt < self.state.attempt, "keys and masks serve once"
         self._attempt, self.nonces = self.state.attempt, session.nonces_of(self.state)
         self._lines = {peer: SealedLine(self.trio, peer, self._attempt, self.nonces) for peer in self.trio.peers}
-        self._rounds = self._sent_bytes = 0
+        self._rounds = self._sent_bytes = self._one_way_rounds = 0
         return self.trio.masks(self.nonces)
 
     @property
@@ -149,32 +153,38 @@ class PartySession:
         for peer, line in self._lines.items():
             line.mark_sent(messages[peer])
             self._sent_bytes += len(messages[peer])
-        targets = self._pair_peers(messages)
-        pieces: dict[int, list[bytes]] = {peer: [] for peer in targets}
-        whole = {peer: b"" for peer in self._lines if peer not in targets}
+        source, target = sorted(messages, key=lambda peer: len(messages[peer]))
+        is_one_way = self._is_packed and not messages[source] and 0 < len(messages[target]) <= ONE_WAY_BYTES_MAX
+        if is_one_way and self._one_way_rounds < ONE_WAY_ROUNDS_MAX:
+            self._one_way_rounds += 1
+            return await self._pass_on(messages[target], target, source)
+        self._one_way_rounds = 0
+        pieces: dict[int, list[bytes]] = {peer: [] for peer in self._lines}
+        whole: dict[int, bytes] = {}
         start = 0
-        while sources := [peer for peer, to in targets.items() if peer not in whole or start < len(messages[to])]:
-            for peer in map(targets.__getitem__, sources):
+        while peers := [peer for peer in pieces if peer not in whole or start < len(messages[peer])]:
+            for peer in peers:
                 self._send(peer, self._lines[peer].seal(messages[peer], start))
-            self.awaited = sources
-            await self.until(lambda: not self._is_active or self._take(pieces, whole))
-            if self._is_active and self.awaited:
-                self.step(Worked("left", self.awaited[0]))
-            if not self._is_active:
+            if not await self._receive(peers, pieces, whole):
                 return {}
             start += PIECE_BYTES
         return whole
 
-    def _pair_peers(self, messages: Mapping[int, bytes]) -> dict[int, int]:
-        """Return, for each peer whose message this round awaits, the peer to which our pieces go in step with its own.
+    async def _pass_on(self, message: bytes, target: int, source: int) -> dict[int, bytes]:
+        """Run a round in which each party sends one frame around the ring."""
+        self._send(target, self._lines[target].seal(message, 0))
+        whole = {target: b""}
+        if await self._receive([source], {source: []}, whole) and source not in whole:
+            self.step(Worked("garbled", source))
+        return whole if self._is_active else {}
 
-        In the packed engine, a round that passes messages around the ring has no frames in the other direction. A
-        round with two empty messages keeps its frames, which confirm that all earlier messages have arrived.
-        """
-        source, target = sorted(messages, key=lambda peer: len(messages[peer]))
-        if self._is_packed and messages[target] and not messages[source]:
-            return {source: target}
-        return {peer: peer for peer in self._lines}
+    async def _receive(self, peers: list[int], pieces: dict[int, list[bytes]], whole: dict[int, bytes]) -> bool:
+        """Wait for one piece from each of these peers. Return whether the attempt goes on."""
+        self.awaited = peers
+        await self.until(lambda: not self._is_active or self._take(pieces, whole))
+        if self._is_active and self.awaited:
+            self.step(Worked("left", self.awaited[0]))
+        return self._is_active
 
     def _take(self, pieces: dict[int, list[bytes]], whole: dict[int, bytes]) -> bool:
         """Decrypt the awaited pieces that have arrived. Return whether there is nothing more to wait for."""
