@@ -33,12 +33,12 @@ HEADLINES = ("first_rerun", "bundles", "native", "run_prompt", "whole_path", "du
 ANALYSIS_PREFIXES = ("bundles", "clusters", "compilers", "first_", "leak", "numba_", "project_", "sandboxes", "verify_")
 PRODUCT_PREFIXES = ("contract_", "models", "proof_", "service_", "shares", "static_sites", "table_")
 DATA_PREFIXES = ("container_", "data_", "large_", "long_link", "segment_pause")
-SCALE_PREFIXES = ("scale", "tournament")
 PAGES = {
     "ANALYSES.md": ANALYSIS_PREFIXES,
     "DATA.md": DATA_PREFIXES,
     "PRODUCTS.md": PRODUCT_PREFIXES,
-    "SCALE.md": SCALE_PREFIXES,
+    "SCALE.md": ("scale",),
+    "TOURNAMENTS.md": ("tournament",),
     "RESULTS.md": ("",),
 }
 """A benchmark is written to the first page that has a prefix of its name."""
@@ -46,7 +46,7 @@ README_TABLE = re.compile(r"(?<=<!-- figures: written by make bench -->\n).*?(?=
 INTRODUCTION = """# Results
 
 [How to read them](README.md); [authors and readers](ANALYSES.md); [jobs and networks](RESULTS.md);
-[large data](DATA.md); [products](PRODUCTS.md); [scale](SCALE.md)
+[large data](DATA.md); [products](PRODUCTS.md); [scale](SCALE.md); [cheating](TOURNAMENTS.md)
 """
 
 

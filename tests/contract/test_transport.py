@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+import socket
 import threading
 import time
 from collections.abc import AsyncIterator
@@ -24,6 +25,8 @@ from tests.support.transport.meshes import (
 )
 
 from quorate.adapters.transport.limits import BLOB_RANGE_BYTES_MAX, MESSAGE_BYTES_MAX
+from quorate.adapters.transport.zenoh import ZenohTransport
+from quorate.adapters.transport.zenoh_session import visit_sockets
 from quorate.errors import InvalidField, TooLarge, WorldError
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.node.peers.discovery import ANSWER_WAIT_MS
@@ -42,12 +45,31 @@ class Stage:
     def __init__(self, mesh: Mesh) -> None:
         self.mesh = mesh
         self.open: list[Transport] = []
+        self.cutting: list[asyncio.Task[None]] = []
 
     async def enter(self, number: int) -> tuple[Transport, Receiver]:
         transport = self.mesh.make(number)
         receiver = await started(transport)
         self.open.append(transport)
         return transport, receiver
+
+    async def leave(self, transport: Transport) -> None:
+        """Close a transport as if its process ended, which would also end the links that Zenoh still completes.
+
+        A closed session does not even list a link whose handshake it was answering, so those are found by their port.
+        """
+        if not isinstance(transport, ZenohTransport):
+            await transport.close()
+            return
+        sessions, listen = [*transport._post.routes._sessions.values()], transport._settings.listen
+        await transport.close()
+
+        def cut(connection: socket.socket) -> None:
+            if connection.family == socket.AF_INET and "{}:{}".format(*connection.getsockname()) == listen:
+                connection.shutdown(socket.SHUT_RDWR)
+
+        visit_sockets(cut)
+        self.cutting += [asyncio.create_task(session.cut_late_links()) for session in sessions]
 
     async def pair(self) -> tuple[tuple[Transport, Receiver], tuple[Transport, Receiver]]:
         one, other = await self.enter(0), await self.enter(1)
@@ -66,6 +88,8 @@ async def stage(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator
     for hub in HUBS if request.param == "hubs" else ():
         await stage.enter(hub)
     yield stage
+    for task in stage.cutting:
+        task.cancel()
     await asyncio.gather(*(transport.close() for transport in stage.open))
 
 
@@ -267,7 +291,7 @@ async def test_ids_of_the_wrong_size_are_refused(stage: Stage) -> None:
 async def test_a_node_that_comes_back_is_reached_again(stage: Stage) -> None:
     (one, first), (other, _) = await stage.pair()
     for round_number in range(3):
-        await other.close()
+        await stage.leave(other)
         await until(lambda: node(1) not in one.peers())
         await one.send(node(1), b"lost, or late")
         other, receiver = await stage.enter(1)
