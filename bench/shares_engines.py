@@ -68,7 +68,7 @@ def measure_both(sides: list[Measure], name: str, size: int, runs: int) -> list[
 def list_figures(sides: list[Measure]) -> Iterator[Figure]:
     measure_both(sides, "comparisons", COMPARISONS, 1)  # starts the workers
     ours, theirs = measure_both(sides, "comparisons", COMPARISONS, RUNS)
-    yield Figure(f"{COMPARISONS:,} comparisons of 32 bits", "s", ours.cpu_s, RELEASE, theirs.cpu_s, at_most=1 / 6)
+    yield Figure(f"{COMPARISONS:,} comparisons of 32 bits", "s", ours.cpu_s, RELEASE, theirs.cpu_s, at_most=0.166)
     yield Figure("A comparison", "bytes", ours.sent_bytes / COMPARISONS, RELEASE, theirs.sent_bytes / COMPARISONS)
     ours, theirs = measure_both(sides, "fit", FIT_ROWS, RUNS)
     yield Figure(f"A logistic fit of {FIT_ROWS} rows", "s", ours.cpu_s, RELEASE, theirs.cpu_s, at_most=0.4)
