@@ -12,6 +12,7 @@ import msgspec
 
 from quorate.client.draft import Draft
 from quorate.crypto.digests import blob_digest
+from quorate.errors import QuorateError
 from quorate.model.job_parts.mpc_plan import PACKED_ENTRY, PACKED_PROTOCOL, PLAN_BYTES_MAX, Plan
 from quorate.model.serialization.codec import decode, encode
 from quorate.model.shares.mpc_owners import OWNERS_MEDIA
@@ -37,8 +38,11 @@ def fit_engine(draft: Draft, protocol: int) -> Draft:
     """Return the draft with the plan of `choose_engine`. Several owners have signed their plan, so theirs stays."""
     if draft.input_media == OWNERS_MEDIA or len(draft.module) + FIELD_BYTES > PLAN_BYTES_MAX:
         return draft
-    plan = decode(draft.module, Plan)
-    packed = choose_engine(plan, protocol)
+    try:
+        plan = decode(draft.module, Plan)
+        packed = choose_engine(plan, protocol)
+    except QuorateError:  # It is no valid plan. The checks of the job refuse it, and say why.
+        return draft
     if packed is plan:
         return draft
     before, after = _cost(plan), _cost(packed)
