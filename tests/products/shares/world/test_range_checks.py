@@ -49,6 +49,10 @@ def accuse_the_first_owner(order: Any, talk: Any) -> PartyEnded:
     return replace(attempt(order, talk), result=b"", opened=b"", aborted="range", out_of_range=0)
 
 
+def accuse_from_the_first_place(order: Any, talk: Any) -> PartyEnded:
+    return PartyEnded(aborted="range", out_of_range=2) if order.place == 1 else attempt(order, talk)
+
+
 def test_checked_inputs_give_the_result_and_a_valid_receipt() -> None:
     async def story(world: World) -> None:
         made = await proposed(world)
@@ -79,8 +83,8 @@ def test_one_operator_cannot_have_an_honest_owner_named() -> None:
     async def story(world: World) -> None:
         made = await proposed(world)
         made.owner("b").join(RIGHT)
-        workers = world.computers["p00"].role.plugin(PartyHost).workers
-        workers.attempt = lambda *_: PartyEnded(aborted="range", out_of_range=2)
+        for name in world.town.providers:  # The liar has place 1, whose record is read first, whoever is drawn for it.
+            world.computers[name].role.plugin(PartyHost).workers.attempt = accuse_from_the_first_place
         with pytest.raises(errors.SessionFailed, match="reported an input outside its declared range"):
             await made.finished(["b"], LEFT)
 
