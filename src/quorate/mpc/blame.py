@@ -120,6 +120,8 @@ def _without_a_lie(seen: Mapping[int, _Witness], names: Sequence[str], said: str
     records = [one.record for one in seen.values()]
     missed = [record.peer for record in records if record.fault in _MISSING]
     missed += [place for place in PLACES if seen and said and place not in seen]
+    # In a one-way round, a party waits for a peer that waits for the third. So an admitted failure breaks the tie.
+    missed += [place for place, one in seen.items() if one.record.fault == "worker" and place in missed]
     missed_max = max(map(missed.count, PLACES))
     sentence = f"No lie shows in the {len(records)} of 3 records that arrived{f': {said}' if said else ''}."
     if any(record.rounds > MARKED_ROUNDS_MAX for record in records):

@@ -14,6 +14,7 @@ from quorate.errors import ContradictoryOptions
 from quorate.home.config import load_config
 from quorate.node.admission.invitation import Invitation
 from quorate.node.deployment.join import JoinSettings, join
+from quorate.receipt.parsed_receipt import ParsedReceipt
 
 
 @pytest.mark.slow
@@ -36,6 +37,14 @@ def test_a_private_job_runs_between_providers_that_cannot_dial_each_other() -> N
             job = client.submit(guests.private(guests.REVERSE, data))
             assert client.wait(job, 120).decrypt() == data[::-1]
             pytest.importorskip("numpy", reason="the rest needs the extra [shares]")
-            from tests.support.shares.sessions import ANSWER, answer_of, small_job
+            from tests.support.shares.share_runs import inputs_for, plan_of, signed
 
-            assert answer_of(client.run(small_job())) == ANSWER
+            from quorate.products.shares.client.drafts import draft_of
+
+            # The frames of the first job pass one way around the ring. The second has messages of several pieces.
+            for size in (4, 200_000):
+                plan = plan_of([signed(30, size)] * 2, ("less", (0, 1)))
+                x, y = inputs_for(plan)
+                result = client.run(draft_of(plan, [x, y]), attempts=1)
+                assert (result.arrays()[0] == (x < y)).all()
+                assert ParsedReceipt(client.receipt(result.job)).job.core.program.entry == "packed"

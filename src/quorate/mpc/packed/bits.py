@@ -62,4 +62,4 @@ def open_bits(x: BitShares) -> Step[np.ndarray]:
 
 
 def _encode(words: np.ndarray) -> bytes:
-    return np.asarray(words, field.WORD).tobytes()
+    return bytes(np.asarray(words, field.WORD).tobytes())

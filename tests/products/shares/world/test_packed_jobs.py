@@ -204,6 +204,24 @@ def test_a_consistent_lie_in_an_and_gate_is_blamed_on_the_liar(monkeypatch):
     play(story, providers=3, shares=True)
 
 
+def test_a_party_that_hangs_in_any_round_is_the_only_one_named(monkeypatch):
+    real = PartySession.exchange
+
+    async def story(world):
+        rogue = world.computers["p00"].node.ports.transport
+        for number in range(ROUNDS - 1):
+
+            def exchange(talk, said, number=number):
+                return asyncio.sleep(99) if talk._transport is rogue and talk._rounds == number else real(talk, said)
+
+            monkeypatch.setattr(PartySession, "exchange", exchange)
+            job = await failed(world, 30, small_job(run_ms=10_000, operators=[f"operator-{at}" for at in range(3)]))
+            blame = await world.customers[0].blame(job)
+            assert (blame.finding, blame.operators) == ("silent", (ROGUE,)), number
+
+    play(story, providers=3, shares=True)
+
+
 async def joined(world):
     made = await Round(world).propose(study_of(count_older), ["b"])
     made.owner("b").join(TABLES[1])
