@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from tests.support.long_mode import FRESH, sample
 
-from quorate.client.gaussian_noise import GRID, SENSITIVITY, deviation, gaussian
+from quorate.client.gaussian_noise import GRID, SENSITIVITY, deviation, gaussian_of_variance
 from quorate.products.shares.client.owners.noise import DELTA, epsilon_of_all
 
 pytest.importorskip("opendp", reason="needs make guests")
@@ -22,16 +22,16 @@ CHI_SQUARE_MAX = 54
 """OpenDP takes no seed. With six degrees of freedom, equal samplers exceed this less than once in 10^9 runs."""
 
 
-def mechanism(sigma: int) -> Any:
+def mechanism(sigma: float) -> Any:
     mod.enable_features("contrib")
     vectors = domains.vector_domain(domains.atom_domain(T="i64"))
     return measurements.make_gaussian(vectors, metrics.l2_distance(T="i64"), float(sigma))
 
 
-@pytest.mark.parametrize("sigma", [1, deviation(8000)])
-def test_our_samples_cannot_be_told_from_those_of_opendp(sigma: int) -> None:
-    dice, count = Random(FRESH), sample(5000, large=100_000)
-    ours = Counter(bisect(EDGES, gaussian(sigma, dice.randrange) / sigma) for _ in range(count))
+@pytest.mark.parametrize("variance", [1, 3, 17, deviation(8000) ** 2])
+def test_our_samples_cannot_be_told_from_those_of_opendp(variance: int) -> None:
+    dice, count, sigma = Random(FRESH), sample(5000, large=100_000), variance**0.5
+    ours = Counter(bisect(EDGES, gaussian_of_variance(variance, dice.randrange) / sigma) for _ in range(count))
     theirs = Counter(bisect(EDGES, number / sigma) for number in mechanism(sigma)([0] * count))
     assert sum((ours[at] - theirs[at]) ** 2 / both for at, both in (ours + theirs).items()) < CHI_SQUARE_MAX
 

@@ -17,7 +17,15 @@ from tests.support.long_mode import sample
 from tests.support.shares.share_runs import ends_of, outputs_of, plan_of, signed
 
 from quorate.errors import BadPlan, CouldOverflow, InvalidField, MalformedBytes
-from quorate.model.job_parts.mpc_plan import OPERATIONS, STEPS_MAX, Plan, PlanConstant, PlanInput, PlanStep
+from quorate.model.job_parts.mpc_plan import (
+    OPERATIONS,
+    PACKED_STEPS_MAX,
+    STEPS_MAX,
+    Plan,
+    PlanConstant,
+    PlanInput,
+    PlanStep,
+)
 from quorate.model.serialization.codec import decode, encode
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.cost import cost_of
@@ -53,6 +61,7 @@ WRONG = {
     "step 4 (multiply): the result needs the range 0 to 2.7e+67": plan_of(
         X, *(("multiply", (n, n)) for n in range(99))
     ),
+    "too many without the packed engine": plan_of(X, *[("negate", (0,))] * (STEPS_MAX + 1)),
     "the plan's steps have 33792 operands": plan_of(X, *[("concatenate", (0,) * 1024, 0)] * 33),
 }
 
@@ -65,7 +74,10 @@ def test_a_wrong_plan_is_refused(words: str) -> None:
 
 
 def test_too_many_steps_and_unknown_operations_are_not_even_decoded() -> None:
-    for data in (encode(plan_of(X, *[("negate", (0,))] * (STEPS_MAX + 1))), encode(SQUARE).replace(b"mul", b"exe")):
+    for data in (
+        encode(plan_of(X, *[("negate", (0,))] * (PACKED_STEPS_MAX + 1))),
+        encode(SQUARE).replace(b"mul", b"exe"),
+    ):
         with pytest.raises(MalformedBytes):
             decode(data, Plan)
 

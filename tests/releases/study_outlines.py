@@ -7,12 +7,13 @@ because each release has its own copy of their outlines.
 from __future__ import annotations
 
 from collections.abc import Callable
+from datetime import date
 from hashlib import sha256
 from typing import Any
 
 import msgspec
 import numpy as np
-from tests.support.shares.studies import list_owned_columns, propose_study
+from tests.support.shares.studies import propose_study
 
 import quorate.shares as qs
 from quorate.model.job_parts.mpc_plan import Plan, PlanInput
@@ -27,6 +28,7 @@ COLUMNS = {"age": (18, 90), "days": (1, 400), "died": (0, 1), "visits": (0, 6), 
 PATIENTS = qs.expect(40, COLUMNS | {"ward": ["a", "b", "c"], "person": str}, places={"share": 2}, missing=["age"])
 NUMBERS = qs.expect(40, COLUMNS, key="person")
 MODEL = qs.expect(1, {"weight": (-3, 3)}, places={"weight": 2})
+STAYS = qs.expect(90, {"person": str, "day": (date(2020, 1, 1), date(2024, 12, 31))}, rows_per_key={"person": 4})
 FIT = {"covariates": ["age", "ward"], "iterations": 4}
 OF_POOLED_ROWS: dict[str, Callable[[Any], Any]] = {
     "quotients": lambda t: ((t["age"] / t["days"]).mean(), (t["pay"] / t["days"]).sum(), (1 / -t["pay"]).sum()),
@@ -51,7 +53,22 @@ OF_POOLED_ROWS: dict[str, Callable[[Any], Any]] = {
     "survival": lambda t: [qs.kaplan_meier(t, "days", "died", at=[30, 365], by=by) for by in (None, "ward")],
     "survival with entries": lambda t: qs.kaplan_meier(t, "days", "died", at=[30], by="ward", entry="visits"),
     "logrank": lambda t: qs.logrank(t, "days", "died", "ward"),
+    "a second group": lambda t: (t.groupby(["ward", "died"])["days"].sum(), t.groupby("ward")["days"].sum()),
+    "linear in rows": lambda t: qs.glm(t, "days", **FIT).predict(t).var(),
+    "logistic in rows": lambda t: use_fit(qs.glm(t, "died", family="binomial", weights="share", **FIT), t),
+    "poisson in rows": lambda t: use_fit(qs.glm(t, "visits", family="poisson", weights="days", **FIT), t),
+    "cox in rows": lambda t: use_fit(qs.cox(t, "days", "died", **FIT), t),
 }
+
+
+def use_fit(fit: Any, t: Any) -> Any:
+    return fit.deviance, fit.predict(t, which="linear").mean()
+
+
+def summarize_stays(a: Any, b: Any) -> Any:
+    t = b.merge(a[["person", "days", "ward"]], on="person")
+    t["waited"] = (t["day"] - date(2020, 1, 1)).dt.days
+    return t.groupby("ward")["waited"].mean(), qs.glm(t, "waited", ["days"])
 
 
 def summarize_linked_rows(a: Any, b: Any) -> Any:
@@ -79,6 +96,9 @@ def propose_all() -> dict[str, Proposed]:
     }
     return pooled | {
         "joins": propose_study(summarize_linked_rows, [PATIENTS] * 2),
+        "many rows with one": propose_study(summarize_stays, [PATIENTS, STAYS]),
+        "noise after a join": propose_study(summarize_stays, [PATIENTS, STAYS], epsilon=1),
+        "wide noise": propose_study(lambda a, b: qs.concat([a, b])["pay"].var(), [PATIENTS] * 2, epsilon=0.5),
         "arrays with a higher minimum": propose_study(summarize_arrays, [NUMBERS] * 2, "numpy", min_rows=11),
         "summaries in conditions": propose_study(compare_with_summaries, [NUMBERS] * 2, "numpy"),
         "parameters": propose_study(lambda a, b: (a["days"] * b["weight"].values > 9).sum(), [PATIENTS, MODEL]),
@@ -91,7 +111,7 @@ def digest_plan(plan: Plan) -> str:
 
 def record_study(proposed: Proposed) -> dict[str, Any]:
     """Return the sheet as a proposal has it, the owner, table and range of each column, and the plan's digest."""
-    owned = list_owned_columns(proposed)
+    owned = proposed.list_owned_columns()
     sheet = ProposalSheet(bytes(32), tuple(one.column for one in owned), proposed.key, 0, 0, proposed.outline)
     inputs = msgspec.json.encode([(one.owner, one.table, one.given) for one in owned]).decode()
     return {"sheet": encode(sheet).hex(), "inputs": inputs, "plan": digest_plan(proposed.plan)}

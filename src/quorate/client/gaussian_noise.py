@@ -1,4 +1,4 @@
-"""Gaussian noise on a fixed-point grid, for the bottleneck of a split model and for averages over data owners.
+"""Gaussian noise on a fixed-point grid, for the bottleneck of a split model, and for averages and studies.
 
 Its size follows the exact condition of Balle and Wang (2018), as the textbook formula adds too little above epsilon 8.
 It is sampled exactly, with integers (Canonne, Kamath and Steinke 2020). A floating-point sampler ends near 8 standard
@@ -18,6 +18,7 @@ GRID = 1 << 16
 SENSITIVITY = 2
 """The largest distance between two clipped vectors, whatever the two inputs are."""
 DELTA_PPB = 10_000  # the delta of (epsilon, delta)-differential privacy, in parts per billion
+DEVIATIONS_OF_ROOM = 20  # the allowed range of a value leaves room for this much noise
 Below = Callable[[int], int]
 """A function that returns a uniformly random integer in `range(argument)`."""
 
@@ -65,14 +66,21 @@ def noised(values: Iterable[float], epsilon_milli: int, below: Below = secrets.r
 
 def gaussian(sigma: int, below: Below) -> int:
     """Return a random integer k, with a probability proportional to exp(-k^2 / (2 sigma^2))."""
+    return gaussian_of_variance(sigma * sigma, below)
+
+
+def gaussian_of_variance(variance: int, below: Below) -> int:
+    """Return the same as `gaussian`, for a sigma that is the root of any positive integer."""
+    scale = math.isqrt(variance)  # of the discrete Laplace distribution that proposes k
     while True:
-        size = below(sigma)
-        if not _bernoulli_exp(Fraction(size, sigma), below):
+        size = below(scale)
+        if not _bernoulli_exp(Fraction(size, scale), below):
             continue
         while _bernoulli_exp(Fraction(1), below):
-            size += sigma
+            size += scale
         is_negative = below(2)
-        if (size or not is_negative) and _bernoulli_exp(Fraction((size - sigma) ** 2, 2 * sigma * sigma), below):
+        rate = Fraction((size * scale - variance) ** 2, 2 * variance * scale * scale)
+        if (size or not is_negative) and _bernoulli_exp(rate, below):
             return -size if is_negative else size
 
 

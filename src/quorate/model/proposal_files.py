@@ -11,26 +11,32 @@ from quorate.model.program import ShownProgram
 from quorate.model.protocols import Since
 from quorate.model.serialization.codec import Part, Value
 from quorate.model.shares.mpc_owners import OwnersProposal, SignedConsent
-from quorate.model.shares.study_outline import StudyOutline
+from quorate.model.shares.study_outline import EDITION_PROTOCOL, StudyOutline
 from quorate.model.signing.identity import KeyBundle
 from quorate.model.signing.signature import SignatureBytes
 from quorate.model.submission import Draws
 from quorate.model.units import KIB, MIB, Bytes32, Count, Hash, KeyBytes, Small, Word
 
-ColumnRole: TypeAlias = Literal["", "optional", "presence", "identifier"]
+ColumnRole: TypeAlias = Literal["", "optional", "presence", "identifier", "noise"]
 
 
 class ProposedColumn(Part, frozen=True):
     """An input column. The plan computes with its values times 10^`places`, or with indexes into `categories`.
 
     With the `role` "optional", a missing cell is the lowest number of its range. The "presence" of that column is 1 for
-    each cell that is not missing, and 0 for the others. An "identifier" is a keyed digest of the cell's text.
+    each cell that is not missing, and 0 for the others. An "identifier" is a keyed digest of the cell's text. An input
+    of "noise" is no column of the table, and the owner's software draws it.
+
+    A column that `is_date` has the days since 1 January 1970. If `rows_max` is set, the column identifies the people of
+    its table, each of whom has at most that many rows.
     """
 
     name: Word
     places: Annotated[int, msgspec.Meta(ge=0, le=18)]
     categories: Annotated[tuple[Word, ...], msgspec.Meta(max_length=256)]
     role: Annotated[ColumnRole, Since(STUDY_PROTOCOL)] = ""
+    is_date: Annotated[bool, Since(EDITION_PROTOCOL)] = False
+    rows_max: Annotated[Count, Since(EDITION_PROTOCOL)] = 0
 
 
 class ProposalSheet(Value, frozen=True, tag="proposal_sheet"):

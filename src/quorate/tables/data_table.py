@@ -258,6 +258,11 @@ class DataTable(Mapping[str, Column]):
         """Return the decimal places that were specified for the column `name`, or None. For internal use."""
         return self._statement(self.title(name)).places
 
+    def get_stored_cells(self, name: str) -> tuple[Any, Any]:
+        """Return all cells of a column and a mask of the missing ones, without using it. For internal use."""
+        index = self._index(self.title(name))
+        return self._source.cells(index), self._source.nulls(index)
+
     def state(self, places: int | Mapping[str, int | None] | None, ranges: Stated, categories: Stated) -> None:
         """Record the user's decimal places, ranges and categories, and check that the named columns exist.
 

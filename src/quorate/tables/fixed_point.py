@@ -37,6 +37,8 @@ class Column:
     """Whether digits were rounded away although the user specified no number of places."""
     labels: tuple[Any, ...] | None = field(default=None, repr=False)
     """The index of each axis, if the numbers come from a table or from pandas. Labels never leave this machine."""
+    is_date: bool = False
+    """Whether the integers are the days since 1 January 1970."""
 
     @property
     def values(self) -> Any:
@@ -46,8 +48,14 @@ class Column:
     def __str__(self) -> str:
         if self.categories:
             return f"{self.name}: {len(self.categories)} categories"
+        if self.is_date:
+            return f"{self.name}: {show_day(self.low)} to {show_day(self.high)}, as days since 1970"
         places = f", {self.places} place{'s' if self.places > 1 else ''}" if self.places else ""
         return f"{self.name}: {_shown(self.low, self.places)} to {_shown(self.high, self.places)}{places}"
+
+
+def show_day(day: int) -> str:
+    return str(np.datetime64(day, "D"))
 
 
 def column_of(

@@ -86,7 +86,7 @@ def _find_categories(table: DataTable, view: ColumnView) -> Column:
             f"the column has {len(listed):,} categories",
             field=f"column {view.title} of {table.name}",
             limit=f"{CATEGORIES_MAX} categories",
-            fix="combine them into fewer groups, or convert dates to numbers; use an identifier only as a merge key",
+            fix="combine them into fewer groups, or declare dates in qs.expect; use an identifier only as a merge key",
         )
     return Column(view.title, np.asarray(codes, np.int64), 0, 0, max(len(listed) - 1, 0), tuple(listed))
 

@@ -1,6 +1,7 @@
 """Runs a study of several owners in this process, from the plan that each owner would accept."""
 
 import inspect
+from random import Random
 from typing import Any
 
 import numpy as np
@@ -29,8 +30,8 @@ def expect_like(data: pd.DataFrame, **declared: Any) -> Any:
     return qs.expect(len(data), columns | declared, places=places, missing=list(data.columns[data.isna().any()]))
 
 
-def propose_study(function, expected, style="pandas", min_rows=None) -> Proposed:
-    """Trace `function` of the tables of the owners a, b, c, and so on."""
+def propose_study(function, expected, style="pandas", min_rows=None, epsilon=None) -> Proposed:
+    """Trace `function` of the tables of the owners a, b, c, and so on. With `epsilon`, all but the first add noise."""
     names = "abcdef"[: len(expected)]
 
     def study(**tables):
@@ -39,20 +40,11 @@ def propose_study(function, expected, style="pandas", min_rows=None) -> Proposed
     kind = inspect.Parameter.KEYWORD_ONLY
     parameters = [inspect.Parameter(name, kind, default=one) for name, one in zip(names, expected, strict=True)]
     study.__signature__ = inspect.Signature(parameters)
-    return study_of(qs.program(study, style=style), min_rows)
-
-
-def list_owned_columns(proposed: Proposed) -> list[OwnedColumn]:
-    inputs = iter(proposed.plan.inputs)
-    found = []
-    for position, (owner, columns) in enumerate(proposed.columns.items()):
-        found += [OwnedColumn(owner, 0 if proposed.key else position, column, next(inputs)) for column in columns]
-        next(inputs)
-    return found
+    return study_of(qs.program(study, style=style), min_rows, epsilon, names[1:])
 
 
 def explain(proposed: Proposed) -> Expansion:
-    return expand(proposed.outline, list_owned_columns(proposed))
+    return expand(proposed.outline, proposed.list_owned_columns())
 
 
 def _encode(owned: OwnedColumn, data: pd.DataFrame) -> np.ndarray:
@@ -62,17 +54,34 @@ def _encode(owned: OwnedColumn, data: pd.DataFrame) -> np.ndarray:
         return cells.notna().to_numpy(np.int64)
     if column.role == "identifier":  # one at a time, because a test may repeat an identifier as a lying owner would
         return np.array([read_identifiers(qs.table({"id": [one]}), "id", bytes(32)).integers[0] for one in cells])
+    if column.is_date:
+        cells = (cells - pd.Timestamp("1970-01-01")).dt.days
     if column.categories:
         cells = cells.map({label: code for code, label in enumerate(column.categories)})
     return (cells.astype(float) * 10**column.places).round().fillna(owned.given.low).to_numpy(np.int64)
 
 
-def run_study(proposed: Proposed, tables: list[pd.DataFrame], *, on_shares: bool = False) -> Any:
-    """Return the study's value, from plain integers or from three parties."""
-    owned = list_owned_columns(proposed)
+def encode_tables(proposed: Proposed, tables: list[pd.DataFrame]) -> dict[str, list[np.ndarray]]:
+    owned = [one for one in proposed.list_owned_columns() if one.column.role != "noise"]
+    pairs = zip(proposed.columns, tables, strict=True)
+    return {owner: [_encode(one, data) for one in owned if one.owner == owner] for owner, data in pairs}
+
+
+def list_inputs(encoded: dict[str, list[np.ndarray]], draws: list[tuple[str, list[np.ndarray]]]) -> list[np.ndarray]:
+    """Return the inputs of a plan. `draws` has the owner and the parts of each term of noise."""
     arrays = []
-    for owner, data in zip(proposed.columns, tables, strict=True):
-        arrays += [*(_encode(one, data) for one in owned if one.owner == owner), np.ones(1, np.int64)]
+    for owner, columns in encoded.items():
+        arrays += [*columns, *(part for own, parts in draws if own == owner for part in parts), np.ones(1, np.int64)]
+    return arrays
+
+
+def run_study(proposed: Proposed, tables: list[pd.DataFrame], *, on_shares: bool = False, seed: int = 0) -> Any:
+    """Return the study's value, from plain integers or from three parties. `seed` decides any noise."""
+    terms, below = (
+        explain(proposed).noise if proposed.outline and proposed.outline.noise else [],
+        Random(seed).randrange,
+    )
+    arrays = list_inputs(encode_tables(proposed, tables), [(term.owner, term.draw(below)) for term in terms])
     if on_shares:
         outputs = [np.array(one, object) for one in outputs_of(proposed.plan, ends_of(proposed.plan, arrays))]
     else:

@@ -13,6 +13,8 @@ from quorate.model.serialization.codec import Part, Value
 from quorate.model.units import AMOUNT_MAX, MIB, Count
 
 STEPS_MAX = 4096
+PACKED_STEPS_MAX = 32768
+"""A plan for the packed engine may be longer, so that it can hold several fits."""
 INPUTS_MAX = 1024
 OUTPUTS_MAX = 1024
 OPERANDS_MAX = 1024
@@ -38,7 +40,7 @@ class EntryNeeds(NamedTuple):
 
 ENTRY_NEEDS = {
     STUDY_ENTRY: EntryNeeds(STUDY_PROTOCOL, "0.7.0", "checks ranges or sorts"),
-    PACKED_ENTRY: EntryNeeds(PACKED_PROTOCOL, "0.8.0", "uses the packed engine"),
+    PACKED_ENTRY: EntryNeeds(PACKED_PROTOCOL, "0.8.0", "uses the packed engine or over 4,096 steps"),
 }
 
 PlanOperation: TypeAlias = Literal[
@@ -85,7 +87,7 @@ class Plan(Value, frozen=True, tag="plan"):
 
     inputs: Annotated[tuple[PlanInput, ...], msgspec.Meta(max_length=INPUTS_MAX)]
     constants: Annotated[tuple[PlanConstant, ...], msgspec.Meta(max_length=STEPS_MAX)]
-    steps: Annotated[tuple[PlanStep, ...], msgspec.Meta(max_length=STEPS_MAX)]
+    steps: Annotated[tuple[PlanStep, ...], msgspec.Meta(max_length=PACKED_STEPS_MAX)]
     outputs: Annotated[tuple[Count, ...], msgspec.Meta(max_length=OUTPUTS_MAX)]
     is_packed: Annotated[bool, Since(PACKED_PROTOCOL)] = False
 

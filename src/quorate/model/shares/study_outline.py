@@ -9,12 +9,18 @@ from typing import Annotated
 import msgspec
 
 from quorate.model.job_parts.mpc_plan import OPERANDS_MAX, OUTPUTS_MAX, STEPS_MAX, PlanConstant
+from quorate.model.protocols import Since
 from quorate.model.serialization.codec import Part
+from quorate.model.shares.mpc_owners import OWNERS_MAX
 from quorate.model.units import AMOUNT_MAX, Count, Word
 
 MIN_ROWS = 5
 """No result of a study with an outline may rest on fewer rows."""
 ATTRIBUTES_MAX = 256
+EDITION = 2
+"""The edition of new outlines. Those of the first edition hide no second group, and have no noise."""
+EDITION_PROTOCOL = 15
+EPSILON_MAX = 1000
 
 
 class OutlineStep(Part, frozen=True):
@@ -28,11 +34,20 @@ class OutlineStep(Part, frozen=True):
     ]
 
 
+class StudyNoise(Part, frozen=True):
+    """Each of these `owners` adds the noise that gives its own table differential privacy."""
+
+    epsilon_milli: Annotated[int, msgspec.Meta(ge=1, le=1000 * EPSILON_MAX)]
+    owners: Annotated[tuple[Word, ...], msgspec.Meta(min_length=1, max_length=OWNERS_MAX)]
+
+
 class StudyOutline(Part, frozen=True):
     """Values are numbered: first the owners' columns, then the constants, then the results of each step. An element of
-    an output is suppressed if it rests on fewer than `min_rows` rows."""
+    an output is suppressed if it rests on fewer than `min_rows` rows, except in a study with `noise`."""
 
     constants: Annotated[tuple[PlanConstant, ...], msgspec.Meta(max_length=STEPS_MAX)]
     steps: Annotated[tuple[OutlineStep, ...], msgspec.Meta(max_length=STEPS_MAX)]
     outputs: Annotated[tuple[Count, ...], msgspec.Meta(max_length=OUTPUTS_MAX)]
     min_rows: Annotated[int, msgspec.Meta(ge=MIN_ROWS, le=1 << 24)]
+    edition: Annotated[int, msgspec.Meta(ge=1, le=EDITION), Since(EDITION_PROTOCOL)] = 1
+    noise: Annotated[StudyNoise | None, Since(EDITION_PROTOCOL)] = None

@@ -12,7 +12,15 @@ from struct import unpack
 from typing import NamedTuple
 
 from quorate.errors import BadPlan, CouldOverflow
-from quorate.model.job_parts.mpc_plan import AXES_MAX, VALUE_ELEMENTS_MAX, Plan, PlanConstant, PlanInput, PlanOperation
+from quorate.model.job_parts.mpc_plan import (
+    AXES_MAX,
+    STEPS_MAX,
+    VALUE_ELEMENTS_MAX,
+    Plan,
+    PlanConstant,
+    PlanInput,
+    PlanOperation,
+)
 from quorate.mpc.plans.circuit import (
     MASKED,
     MASKED_BITS_MAX,
@@ -26,6 +34,7 @@ from quorate.mpc.plans.circuit import (
 from quorate.mpc.plans.gate_rules import FORMS, require
 
 ALL_OPERANDS_MAX = 1 << 15
+PACKED_OPERANDS_MAX = 1 << 17
 
 
 def check(plan: Plan) -> Circuit:
@@ -34,11 +43,10 @@ def check(plan: Plan) -> Circuit:
     values: list[int] = []
     try:
         operands = sum(len(step.operands) for step in plan.steps)
-        require(
-            operands <= ALL_OPERANDS_MAX,
-            f"the plan's steps have {operands} operands, which is too many",
-            str(ALL_OPERANDS_MAX),
-        )
+        limit = PACKED_OPERANDS_MAX if plan.is_packed else ALL_OPERANDS_MAX
+        require(operands <= limit, f"the plan's steps have {operands} operands, which is too many", str(limit))
+        message = f"the plan has {len(plan.steps)} steps, which is too many without the packed engine"
+        require(plan.is_packed or len(plan.steps) <= STEPS_MAX, message, str(STEPS_MAX))
         for number, given in enumerate(plan.inputs):
             field = f"input {number}"
             values.append(made.input(number, given))

@@ -12,7 +12,7 @@ from math import prod
 from typing import NamedTuple
 
 from quorate.errors import BadPlan, RevealingPlan
-from quorate.model.job_parts.mpc_plan import Plan, PlanInput, PlanStep
+from quorate.model.job_parts.mpc_plan import STEPS_MAX, Plan, PlanInput, PlanStep
 from quorate.mpc.plans.circuit import MASKED, Circuit, Gate
 from quorate.mpc.plans.schedule import order_of
 
@@ -48,7 +48,7 @@ def owned_plan(plan: Plan, inputs_of: Sequence[Sequence[int]]) -> Plan:
     steps = [PlanStep(step.operation, moved(step.operands), step.attributes) for step in plan.steps]
     end = len(inputs) + len(plan.constants) + len(steps)
     steps += [PlanStep("concatenate", tuple(marks), (0,)), PlanStep("dot", (end, end), ())]
-    return Plan(tuple(inputs), plan.constants, tuple(steps), (*moved(plan.outputs), end + 1))
+    return Plan(tuple(inputs), plan.constants, tuple(steps), (*moved(plan.outputs), end + 1), len(steps) > STEPS_MAX)
 
 
 def sum_plan(owners: int, each: PlanInput) -> Plan:

@@ -9,7 +9,7 @@ pytest.importorskip("pandas", reason="needs the packages of guests")
 import numpy as np
 import pandas as pd
 from msgspec.structs import replace
-from tests.support.shares.studies import expect_like, explain, list_owned_columns, propose_study, run_split, run_study
+from tests.support.shares.studies import expect_like, explain, propose_study, run_split, run_study
 
 import quorate.shares as qs
 from quorate.errors import BadPlan, InvalidField, RevealingPlan, WrongArguments
@@ -36,8 +36,8 @@ PEOPLE = pd.DataFrame(
 
 
 def test_a_small_group_is_suppressed_and_the_others_are_shown(capfd):
-    found = run_split(lambda t: t.groupby("ward")["pay"].agg(["count", "mean", "max"]), PEOPLE)
-    expected = PEOPLE.groupby("ward")["pay"].agg(["count", "mean", "max"])
+    found = run_split(lambda t: t[t["id"] > 9].groupby("ward")["pay"].agg(["count", "mean", "max"]), PEOPLE)
+    expected = PEOPLE[10:].groupby("ward")["pay"].agg(["count", "mean", "max"])
     np.testing.assert_allclose(found[:2], expected[:2])
     assert found.loc[2].isna().all()
     assert "the operators suppressed some results" in capfd.readouterr().err
@@ -256,7 +256,7 @@ def test_no_damaged_outline_raises_an_internal_error():
         try:
             expand(
                 replace(outline, steps=(*outline.steps[:at], changed, *outline.steps[at + 1 :])),
-                list_owned_columns(proposed),
+                proposed.list_owned_columns(),
             )
         except (BadPlan, RevealingPlan):
             declined += 1
@@ -272,7 +272,7 @@ def test_formulas_hide_no_factor_and_no_category():
 
     proposed = propose_study(study, expected, "numpy")
     assert "10000000/10000001 * " in next(iter(explain(proposed).results))
-    column = list_owned_columns(proposed)[1]
+    column = proposed.list_owned_columns()[1]
     steps = OutlineStep("multiply", (0, 1), ()), OutlineStep("equal", (2, 1), ()), OutlineStep("sum", (3,), (0,))
     found = expand(StudyOutline((constant_of(2),), steps, (4,), 5), [column])
     assert list(found.results) == ["the number of rows where b.illness == 1"]

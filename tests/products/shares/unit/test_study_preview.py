@@ -45,7 +45,7 @@ def preview_declared(analysis, table=STAFF, own=OWN):
 @pytest.mark.parametrize(
     ("analysis", "name", "rule"),
     [
-        (lambda t: t.groupby("site")["pay"].mean(), "result['dock']", "needs at least 5 rows"),
+        (lambda t: t.groupby("site")["pay"].sum(), "result['dock']", "needs at least 5 rows"),
         (lambda t: {"all": t["pay"].sum(), "sued": t["sued"].mean()}, "result['sued']", "at least 5 events"),
         (lambda t: (t["pay"].max(), (1 + t["pay"] * t["sued"]).sum()), "result[1]", "must hold in at least 5"),
         (lambda t: qs.glm(t, "pay", ["night", "remote"]), "the whole result", "the overlap of any two"),
@@ -132,6 +132,7 @@ def test_json_lists_the_results_with_their_rule(tmp_path, monkeypatch, capsys):
     script = "import quorate.shares as qs\n@qs.program(style='pandas')\ndef f(t):\n    return t['site'].value_counts()"
     (tmp_path / "sites.py").write_text(script)
     assert main(["run", "sites.py", "--here", "--privacy", "shares", "--file", "staff.csv", "--json"]) == 0
-    (found,) = json.loads(capsys.readouterr().out)["study_would_suppress"]
+    found, second = json.loads(capsys.readouterr().out)["study_would_suppress"]
+    assert (len(second["results"]), second["rule"][:24]) == (1, "a total less the groups ")
     assert found["results"] == ["result['dock']"]
     assert "at least 5 rows" in found["rule"]

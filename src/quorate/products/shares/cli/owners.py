@@ -17,7 +17,7 @@ from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import PAYMENT_ERRORS, SYSTEM_ERRORS, Kind, epilogue
 from quorate.cli.options.job_options import TableFileOptions
 from quorate.cli.terminal import foreground, render
-from quorate.model.job_parts.mpc_plan import ENTRY_NEEDS
+from quorate.model.job_parts.mpc_plan import ENTRY_NEEDS, PACKED_ENTRY
 
 if TYPE_CHECKING:
     from quorate.cli.options.option_cache import PreparedApp
@@ -45,7 +45,7 @@ class AverageOptions:
     places: int | None = None
     """The decimal places to keep (default: 6)."""
     epsilon: float | None = None
-    """With --clip: the owners add Gaussian noise for this epsilon, and a delta of 0.00001."""
+    """The other owners add Gaussian noise for this epsilon, and a delta of 0.00001. An average needs --clip too."""
 
 
 @Parameter(name="*")
@@ -97,10 +97,13 @@ def propose(
             return 0
         _show(reading)
         own = " TABLE" if len(owners) < len(proposed.columns) else ""
-        needs = ENTRY_NEEDS.get(made.papers.inputs.plan.entry)
+        outline = made.sheet.outline
+        needs = ENTRY_NEEDS.get(PACKED_ENTRY if outline and outline.edition > 1 else made.papers.inputs.plan.entry)
+        protect = " --protect NAME" if made.noise else ""
         others = f"the other owners, with release {needs.release} or later," if needs else "the other owners"
         _field(
-            "next", f"{others} run: quorate shares join {folder} TABLE; you run: quorate shares gather {folder}{own}"
+            "next",
+            f"{others} run: quorate shares join {folder} TABLE{protect}; you run: quorate shares gather {folder}{own}",
         )
         return 0
 
@@ -115,12 +118,13 @@ def _proposed(study: str, owners: list[str], terms: ProposeOptions, average: Ave
     given: dict[str, Any] = {one.name: getattr(average, one.name) for one in fields(average)}
     given = {name: value for name, value in given.items() if value is not None}
     if study != AVERAGE:
+        given.pop("epsilon", None)
         for name in given if terms.least is None else (*given, "least"):
             raise errors.ContradictoryOptions(
                 f"--{name} applies only to an average, not to a script", field=name, fix=f"omit --{name}"
             )
         with as_script(Path(study)):
-            return proposing.study_of(function_in(Path(study), terms.entry)[1], terms.min_rows)
+            return proposing.study_of(function_in(Path(study), terms.entry)[1], terms.min_rows, average.epsilon, owners)
     if terms.min_rows is not None:
         message = "--min-rows applies only to a script, not to an average"
         raise errors.ContradictoryOptions(message, field="min-rows", fix="omit --min-rows")
@@ -142,7 +146,7 @@ def _show(reading: ProposalReading) -> None:
     for name, text in reading.lines.items():
         _field(name, text)
     if len(str(reading)) > SCREEN_CHARACTERS:  # The proposer chooses the length, and could push the warning away.
-        for name in ("warning", "opens"):
+        for name in ("warning", "privacy", "opens"):
             if name in reading.lines:
                 _field(name, reading.lines[name])
 
@@ -162,6 +166,12 @@ class OwnerOptions(TableFileOptions):
     """The total epsilon (privacy loss) that all your averages with noise may spend."""
     min_rows: int | None = None
     """Decline the proposal unless it suppresses each result that rests on fewer rows."""
+    max_bits: int | None = None
+    """Decline a study whose results can hold more bits about your table."""
+    protect: str | None = None
+    """Demand differential privacy, and charge the study to the budget of the table with this name, such as patients."""
+    table_budget: float | None = None
+    """With --protect: the total epsilon that all studies of that table may spend (default: as stated last)."""
 
 
 def join(
@@ -177,13 +187,13 @@ def join(
     from quorate.products.shares.cli.arguments import reading_of
     from quorate.products.shares.client.owners.blocking import joiner_of, require_agreed
     from quorate.products.shares.client.owners.inputs import opened
+    from quorate.products.shares.client.owners.join import Demands
 
     joiner = joiner_of(proposal)
     how = how or OwnerOptions()
     job = ""
-    joiner.epsilon_budget = how.epsilon_budget
-    if how.min_rows is not None:
-        joiner.work.require_suppression(how.min_rows)
+    joiner.demand(Demands(how.epsilon_budget, how.min_rows, how.max_bits, how.protect, how.table_budget))
+    budget = joiner.table_budget
     if how.agree:
         require_agreed(joiner, how.agree)
     if not (joiner.has_joined or output.json):
@@ -199,6 +209,8 @@ def join(
         read = _report(source, output)
         if joiner.work.deviation and not output.json:
             _field("epsilon", f"{joiner.epsilon_spent:.3g} of {how.epsilon_budget:g} spent in all your averages")
+        if budget and not output.json:
+            _field("epsilon", f"{budget.spent:.3g} of {budget.budget:g} spent in all studies of {budget.name}")
         foreground.on_interruption(f"interrupted; to resume, run {again}")
         waiting = f"up to {how.wait:g} s for the proposer's job"
         job = foreground.run(lambda: joiner.keys_when_drawn(how.wait, lambda: render.note_field("waiting", waiting)))
@@ -206,6 +218,7 @@ def join(
         reading = joiner.reading
         about = {"proposal": reading.id, "reading": reading.lines, **read}
         about |= {"opened_bits": reading.opened_bits, "parameters_from": reading.parameters_from}
+        about |= {"study_epsilon": reading.epsilon, "table_epsilon": budget.spent if budget else None}
         render.say_json({**about, "joined": joiner.has_joined, "job": job or None, "epsilon": joiner.epsilon_spent})
     elif job:
         _field(
@@ -218,7 +231,7 @@ def join(
             f"{joiner.name}.joined contains your sealed shares. Once the job is submitted, release your keys: {again}",
         )
     else:
-        _field("next", f"{again} TABLE")
+        _field("next", f"{again} TABLE" + (f" --protect {how.protect or 'NAME'}" if joiner.work.noise else ""))
     return 0
 
 
@@ -287,6 +300,9 @@ def gather(
             render.note_field("owners", f"{', '.join(found.owners)}; only you learn the result")
             for name, why in found.dropped.items():
                 render.note_field("left out", f"{name}: {why}")
+            if (outline := gatherer.papers.sheet.outline) and outline.noise:
+                epsilon = outline.noise.epsilon_milli / 1000
+                render.note_field("noise", f"for epsilon {epsilon:g}; a mean is NaN if its count could be mere noise")
             render.note(operators_line(found.result.operators, "computed"))
         about = {"job": found.job, "owners": found.owners, "dropped": found.dropped, **read}
         value = _save(found.value, options.out) if options.out else found.value
@@ -327,12 +343,16 @@ def withdraw(proposal: ProposalFolder, *, output: OutputOptions = PLAIN) -> int:
 
 
 def add_owner_commands(app: PreparedApp) -> None:
-    proposals = "propose study.py --with clinic-b\nquorate shares propose average --with a,b,c --size 1000 --clip 1"
+    proposals = (
+        "propose study.py --with clinic-b\nquorate shares propose study.py --with clinic-b --epsilon 1\n"
+        "quorate shares propose average --with a,b,c --size 1000 --clip 1"
+    )
+    joins = "join study.proposal labs.csv\nquorate shares join study.proposal labs.csv --protect labs --table-budget 3"
     keys = errors.NotAsProposed, errors.KeysGiven, errors.BudgetSpent, errors.PolicyRefused
     gathered = errors.OwnersMissing, errors.SessionFailed, *PAYMENT_ERRORS, *SYSTEM_ERRORS
     pages: dict[Callable[..., int], tuple[str, tuple[Kind, ...]]] = {
         propose: (proposals, (errors.BadPlan, errors.UnknownAccount, *PAYMENT_ERRORS, *SYSTEM_ERRORS)),
-        join: ("join study.proposal labs.csv", (*TABLE, *keys)),
+        join: (joins, (*TABLE, *keys)),
         gather: ("gather study.proposal patients.csv", (*TABLE, *gathered)),
         withdraw: ("withdraw study.proposal", (errors.KeysGiven,)),
     }

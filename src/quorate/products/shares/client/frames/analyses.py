@@ -10,16 +10,20 @@ from collections.abc import Sequence
 from fractions import Fraction
 from typing import Any
 
+import numpy as np
+
 from quorate.errors import NotOnShares
 from quorate.model.shares.study_outline import ATTRIBUTES_MAX
+from quorate.products.shares.client.frames.fitted_model import INTERCEPT, FittedModel, Model
 from quorate.products.shares.client.frames.frame import SecretFrame
+from quorate.products.shares.client.frames.noisy_moments import centre
 from quorate.products.shares.client.frames.refusals import checks_options
 from quorate.products.shares.client.frames.sources import compute_locally
 from quorate.products.shares.client.frames.statistics import as_mask, group_rows, require_numbers
 from quorate.products.shares.client.frames.summary import record_step
 from quorate.products.shares.client.frames.unused_categories import list_used_categories
 from quorate.products.shares.client.sessions.postprocessing import fraction_of
-from quorate.products.shares.client.tracing.arithmetic import aligned, coarse
+from quorate.products.shares.client.tracing.arithmetic import DROPPED_BITS_MIN, aligned, coarse, drop_bits
 from quorate.products.shares.client.tracing.leak_check import marked
 from quorate.products.shares.client.tracing.recorder import Scaled
 from quorate.products.shares.client.tracing.routines.catalogue import ITERATIONS_MAX, call_routine
@@ -27,10 +31,11 @@ from quorate.products.shares.client.tracing.routines.newton import COVARIATE_POI
 from quorate.products.shares.client.tracing.row_functions import require_exact, to_binary_point
 from quorate.products.shares.client.tracing.secret import Secret
 
-INTERCEPT = "Intercept"
 COVARIATES_MAX = 32
 COUNT_MAX = 1 << 20
 _COUNTS = "integers from 0 to a million"
+_WEIGHT_ERROR_MAX = Fraction(1, 1000)
+"""The most by which a weight is rounded, relative to 1 or to the lowest weight if that is more."""
 _ROUNDING = Fraction(1, 1 << 20)
 
 
@@ -45,6 +50,8 @@ class _Data:
         first = self.frame[used[0]].cells.values
         self.tracing = first.tracing
         self.keep: Scaled = as_mask(self.frame.rows.keep, first).value
+        self.level = level
+        self.categories: dict[str, list[Any]] = {}
 
     def read(self, name: str) -> Scaled:
         value = require_numbers(self.frame[name].cells, name).value
@@ -68,7 +75,21 @@ class _Data:
         return self.keep.after("multiply", constant(0)).after("add", constant(number)).read_as("i")
 
     def read_weights(self, name: str | None) -> Scaled:
-        return self.fill(1) if name is None else self.read_counts(name, COUNT_MAX, _COUNTS)
+        """Return weights whose integers are at most `COUNT_MAX`. Their unit scales only the standard errors."""
+        if name is None:
+            return self.fill(1)
+        x = self.read(name)
+        is_computed = x.at in x.recording.rounded  # The range of such a result overstates it, and may begin below 0.
+        is_valid = (x.gate.low >= 0 or (is_computed and x.gate.low * x.unit > -_ROUNDING)) and x.gate.high > 0
+        fix = "declare that range, or limit computed weights with clip"
+        _require(
+            is_valid and x.gate.high * x.unit <= COUNT_MAX, f"the range of {name} must be within 0 to a million", fix
+        )
+        if x.gate.high > COUNT_MAX:
+            x = drop_bits(x, max(x.gate.high.bit_length() - COUNT_MAX.bit_length() + 2, DROPPED_BITS_MIN))
+            message = f"the range of {name} is too wide for weights with so many decimal places"
+            _require(x.unit <= _WEIGHT_ERROR_MAX * max(x.gate.low * x.unit, Fraction(1)), message, fix)
+        return x if x.gate.low >= 0 else x.after("maximum", x.constant(0))
 
     def read_binomial(self, names: Sequence[str], weights: Scaled) -> tuple[Scaled, Scaled, bool]:
         """Return the successes and the trials of each row, and whether the successes can be fractions."""
@@ -99,10 +120,10 @@ class _Data:
         found: dict[str, Any] = {}
         for name in names:
             column = self.frame[name]
+            self.categories[name] = used = list_used_categories(column.cells, self.frame.rows)
             if not column.cells.categories:
                 found[name] = self.read(name)
                 continue
-            used = list_used_categories(column.cells, self.frame.rows)
             self._require_rows(name, used)
             categories = used[1 if has_reference else 0 :]
             found |= {f"{name}[{one}]": (column == one).cells.values.value for one in categories}
@@ -126,15 +147,32 @@ class _Data:
     def open(self, values: Sequence[Scaled]) -> list[Secret]:
         return [Secret(self.tracing, value, False) for value in values]
 
-    def tabulate_fit(
-        self, found: Sequence[Scaled], covariates: dict[str, Scaled], names: list[str], level: float
-    ) -> Any:
+    def fit_least_squares(self, covariates: dict[str, Scaled], outcome: Scaled, names: list[str]) -> FittedModel:
+        values = [*covariates.values(), outcome]
+        units = [Fraction(1), *(x.unit for x in values)]
+        centred, middles = (values, []) if self.tracing.noise is None else zip(*map(centre, values), strict=True)
+        (sums,) = self.open([call_routine("linear", [self.keep, *centred])[0].read_as("i")])
+        noise = [(list(middles), np.asarray(self.tracing.find_variance(sums)).tolist())] if middles else []
+        fit: FittedModel = record_step(
+            "linear table", sums, units, names, self.level, *noise, gap=True, kind=FittedModel
+        )
+        fit.model = Model("linear", [self.keep, *values], (), covariates, self.categories)
+        return fit
+
+    def fit_by_newton(self, model: Model, names: list[str]) -> FittedModel:
+        found = call_routine(model.routine, model.operands, model.attributes)
+        opened = self.open(found[:-1] if model.routine == "cox" else found)
         placings = []
-        for x in covariates.values():
+        for x in model.covariates.values():
             low, bits = fit_into_unit(x.gate.low, x.gate.high)
             rounding = 2.0**-COVARIATE_POINT if bits > COVARIATE_POINT else 0
             placings.append((float(low * x.unit), float(2**bits * x.unit), 1 << SCALE_BITS, rounding))
-        return record_step("fit table", self.open(found), placings, names, level, gap=True)
+        weights = [] if model.weight_unit == 1 else [float(model.weight_unit)]
+        fit: FittedModel = record_step(
+            "fit table", opened, placings, names, self.level, *weights, gap=True, kind=FittedModel
+        )
+        fit.model = model
+        return fit
 
 
 def _require(holds: bool, message: str, fix: str) -> None:
@@ -177,12 +215,14 @@ def glm(
         family: "gaussian" for least squares, "binomial" for 0 and 1 or proportions, or "poisson" for counts.
         offset: For "poisson", the name of a column that is added to the linear score, such as the log of an exposure.
         weights: For "binomial" and "poisson", the name of a column that says how many observations each row stands for.
+            It may have decimals.
         intercept: False omits the intercept of a "gaussian" fit. The first column of text then has all its categories.
         level: The confidence level of the intervals.
         iterations: The number of steps of Newton's method. All are computed and paid for.
 
     Returns:
         A DataFrame with a row for each coefficient, and the columns coef, std_err, statistic, p_value, low and high.
+        Inside the program it also has `deviance` and `predict(table)`, and its coefficients can be used in rows.
 
     Example:
         qs.glm(patients, "died", ["age", "doses"], family="binomial")
@@ -200,19 +240,17 @@ def glm(
     columns = data.read_covariates(names, has_reference=intercept)
     labels = [INTERCEPT, *columns] if intercept else [*columns]
     if family == "gaussian":
-        values = [*columns.values(), data.read(outcomes[0])]
-        (sums,) = call_routine("linear", [data.keep, *values])
-        units = [Fraction(1), *(x.unit for x in values)]
-        return record_step("linear table", *data.open([sums.read_as("i")]), units, labels, level, gap=True)
+        return data.fit_least_squares(columns, data.read(outcomes[0]), labels)
     repeats = data.read_weights(weights)
     if family == "binomial":
         successes, trials, is_fractional = data.read_binomial(outcomes, repeats)
-        found = call_routine("logistic", [data.keep, successes, trials, *columns.values()], [iterations, is_fractional])
+        routine, operands, options = "logistic", [successes, trials], [iterations, is_fractional]
     else:
         totals = _weigh(data.read_counts(outcomes[0], COUNT_MAX, _COUNTS), repeats)
         shift = to_binary_point(data.fill(0) if offset is None else data.read(offset))
-        found = call_routine("poisson", [data.keep, totals, repeats, shift, *columns.values()], [iterations])
-    return data.tabulate_fit(found, columns, labels, level)
+        routine, operands, options = "poisson", [totals, repeats, shift], [iterations]
+    operands = [data.keep, *operands, *columns.values()]
+    return data.fit_by_newton(Model(routine, operands, options, columns, data.categories, offset, repeats.unit), labels)
 
 
 @checks_options
@@ -248,8 +286,9 @@ def cox(
     data = _Data(table, [time, event, *names, *strata], level)
     columns = data.read_covariates(names)
     follow_up = [*data.read_times([time]), data.read_counts(event, 1, "0 and 1"), data.read_strata(strata)]
-    *found, _ = call_routine("cox", [data.keep, *follow_up, *columns.values()], [iterations, ties == "efron"])
-    return data.tabulate_fit(found, columns, list(columns), level)
+    operands = [data.keep, *follow_up, *columns.values()]
+    model = Model("cox", operands, [iterations, ties == "efron"], columns, data.categories)
+    return data.fit_by_newton(model, list(columns))
 
 
 @checks_options

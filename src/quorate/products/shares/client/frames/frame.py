@@ -10,6 +10,7 @@ import numpy as np
 
 from quorate.errors import NotOnShares
 from quorate.products.shares.client.frames import combining
+from quorate.products.shares.client.frames.coefficients import find_on_shares
 from quorate.products.shares.client.frames.groups import SecretGroups
 from quorate.products.shares.client.frames.refusals import WithoutRows, checks_options, unavailable
 from quorate.products.shares.client.frames.series import (
@@ -19,12 +20,25 @@ from quorate.products.shares.client.frames.series import (
     count_public_rows,
     filter_rows,
 )
-from quorate.products.shares.client.frames.sources import Cells, ColumnSource, LazyColumn, Rows, TableSource
-from quorate.products.shares.client.frames.statistics import add_empty_classes, compute_covariances, group_rows
+from quorate.products.shares.client.frames.sources import (
+    Cells,
+    ColumnSource,
+    Declaration,
+    LazyColumn,
+    Rows,
+    TableSource,
+    gate_of,
+)
+from quorate.products.shares.client.frames.statistics import (
+    add_empty_classes,
+    compute_covariances,
+    group_rows,
+    require_numbers,
+)
 from quorate.products.shares.client.frames.summary import Summary, record_step
 from quorate.products.shares.client.frames.unused_categories import note_exclusions
 from quorate.products.shares.client.sessions.postprocessing import import_pandas_results
-from quorate.products.shares.client.tracing.secret import LikePandas, Secret, apply, shared
+from quorate.products.shares.client.tracing.secret import TRACING, LikePandas, Secret, apply, shared
 from quorate.products.shares.client.tracing.tracer import TraceOptions
 from quorate.tables import DataTable
 
@@ -40,16 +54,25 @@ def open_frame(argument: Any) -> Any:
     if not isinstance(source, ColumnSource):
         return argument
     import_pandas_results()  # If pandas is missing, that must be known before a job is paid.
+    tracing = TRACING.get()
+    assert tracing is not None
+    if isinstance(default := tracing.defaults.get(id(source), tracing.defaults.get(id(source.origin))), Declaration):
+        source.declared = default
+    person, rows_max = source.declared.rows_per_key
 
     def read(name: str) -> Cells:
         values, presence = source.read(name)
         mask = None if presence is None else shared(presence).values.astype(bool)
-        return Cells(shared(values).values, mask, values.categories, type=source.find_type(name))
+        cells = Cells(shared(values).values, mask, values.categories, type=source.find_type(name))
+        return cells._replace(time="date") if values.is_date else cells
 
     def read_key(name: str) -> Cells:
         digests = source.read_identifiers(name)
-        return read(name) if digests is None else Cells(shared(digests).values, is_identifier=True)
+        cells = read(name) if digests is None else Cells(shared(digests).values, is_identifier=True)
+        return cells._replace(key_limits=((source.rows, rows_max if name == person else 1),))
 
+    if person and tracing.study_rows:
+        tracing.person_keys.append(gate_of(read_key(person).values))
     columns = {name: LazyColumn(partial(read, name), partial(read_key, name)) for name in source.names}
     return SecretFrame(columns, Rows(source.origin, source.rows))
 
@@ -171,6 +194,10 @@ class SecretFrame(WithoutRows):
         return apply(function.__name__, *arguments, **keywords)
 
     def __matmul__(self, other: Any) -> Any:
+        if isinstance(other, Summary) and sorted(getattr(other.sample, "index", ()), key=str) == sorted(self):
+            weights = [find_on_shares(other, name) for name in self]
+            if all(weight is not None for weight in weights):
+                return sum(self[name] * weight for name, weight in zip(self, weights, strict=True))
         return apply("matmul", self, other)
 
     def combine_each(self, name: str, *operands: Any) -> SecretFrame:
@@ -261,8 +288,10 @@ class SecretFrame(WithoutRows):
         left_on: str | None = None,
         right_on: str | None = None,
         suffixes: tuple[str | None, str | None] = ("_x", "_y"),
+        validate: str | None = None,
     ) -> SecretFrame:
-        """Join two tables on one key that is unique in each. Nobody learns which rows match."""
+        """Join two tables on one key. It may repeat in one of them if `validate` or `qs.expect` says so. Nobody learns
+        which rows match."""
         keys = on or left_on, on or right_on
         if not isinstance(right, SecretFrame) or not all(isinstance(key, str) for key in keys):
             raise NotOnShares("merge needs another secret table and one key column", fix="pass its name as on=")
@@ -272,12 +301,12 @@ class SecretFrame(WithoutRows):
             combining.Side(frame.lazy_columns, frame.rows, str(key), frame.find(key))
             for frame, key in zip((self, right), keys, strict=True)
         ]
-        return SecretFrame(*combining.merge(sides[0], sides[1], suffixes, is_left=how == "left"))
+        return SecretFrame(*combining.merge(sides[0], sides[1], suffixes, validate, is_left=how == "left"))
 
     def _list_columns(self, numeric_only: bool) -> list[SecretSeries]:
         def has_numbers(column: LazyColumn) -> bool:
             cells = column.inspect()
-            return not (cells.categories or cells.is_identifier)
+            return not (cells.categories or cells.is_identifier or cells.time)
 
         return [self[name] for name, column in self.lazy_columns.items() if not numeric_only or has_numbers(column)]
 
@@ -303,6 +332,9 @@ class SecretFrame(WithoutRows):
 
     @checks_options
     def describe(self) -> Any:
+        for name, column in self.lazy_columns.items():
+            if column.inspect().time:  # pandas would describe it too
+                require_numbers(column.inspect(), name)
         columns = (column for column in self._list_columns(True) if column.cells.values.dtype != bool)
         return record_step("columns", {column.name: column.describe() for column in columns})
 

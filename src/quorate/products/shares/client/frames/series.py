@@ -12,6 +12,8 @@ import numpy as np
 
 from quorate.errors import NotOnShares
 from quorate.products.shares.client.frames import statistics
+from quorate.products.shares.client.frames.coefficients import find_on_shares
+from quorate.products.shares.client.frames.dates import TimeKind, find_result_kind, read_time
 from quorate.products.shares.client.frames.refusals import WithoutRows, checks_options, unavailable
 from quorate.products.shares.client.frames.sources import Cells, PandasType, Rows, both, compute_locally
 from quorate.products.shares.client.frames.statistics import (
@@ -21,7 +23,7 @@ from quorate.products.shares.client.frames.statistics import (
     group_rows,
     require_numbers,
 )
-from quorate.products.shares.client.frames.summary import record_step
+from quorate.products.shares.client.frames.summary import Summary, record_step
 from quorate.products.shares.client.tracing.leak_check import marked
 from quorate.products.shares.client.tracing.routines.catalogue import call_routine
 from quorate.products.shares.client.tracing.row_functions import require_exact
@@ -56,7 +58,12 @@ _KEEP_BOOLEANS = (*_LOGICAL, "invert", "add", "multiply", "absolute", "maximum",
 def combine(name: str, *operands: Any) -> SecretSeries:
     """Apply a numpy function to each row. A missing operand gives a missing result, except that NaN makes a comparison
     False, and that `&`, `|` and `^` have the rules of pandas."""
+    operands = tuple(map(_require_column_or_number, operands))
     columns = [x for x in operands if isinstance(x, SecretSeries)]
+    if any(column.cells.time for column in columns):
+        days, kinds = zip(*map(_as_days, operands), strict=True)
+        kind = find_result_kind(name, list(kinds))
+        return _as_time(combine(name, *days), kind)
     first = columns[0]
     presence = None
     for column in columns:
@@ -96,6 +103,14 @@ def combine(name: str, *operands: Any) -> SecretSeries:
     dtype = PandasType("bool" if is_boolean else "", is_nullable, is_comparison=is_comparison)
     cells = Cells(values, presence, type=dtype)
     return SecretSeries(cells, first.rows, label, is_array=all(column.is_array for column in columns))
+
+
+def _as_days(x: Any) -> tuple[Any, TimeKind]:
+    return (_as_time(x, ""), x.cells.time) if isinstance(x, SecretSeries) else read_time(x)
+
+
+def _as_time(x: SecretSeries, kind: TimeKind) -> SecretSeries:
+    return SecretSeries(x.cells._replace(time=kind), x.rows, x.name, is_array=x.is_array)
 
 
 def _is_boolean(x: Any) -> bool:
@@ -164,14 +179,28 @@ def _read_operand(x: Any, name: str) -> Any:
         if x.cells.categories and name in ("equal", "not_equal"):
             return Secret(x.tracing, x.cells.values.value, True, x.cells.categories)
         return require_numbers(x.cells, x.name)
-    if isinstance(x, LikePandas):
-        fix = "use a summary of one column, such as t['age'].mean()"
+    return x
+
+
+def _require_column_or_number(x: Any) -> Any:
+    """Return an operand, with a fitted coefficient as a secret of the operators."""
+    if isinstance(x, Summary) and (number := find_on_shares(x)) is not None:
+        return number
+    if isinstance(x, LikePandas) and not isinstance(x, SecretSeries):
+        fix = "use a summary of one column, such as t['age'].mean(), or a coefficient, such as fit['coef']['age']"
         raise NotOnShares("a column can be combined only with columns and numbers", fix=fix)
     return x
 
 
 def choose(condition: SecretSeries, if_true: Any, if_false: Any) -> SecretSeries:
     """Return np.where of columns or numbers. A cell is missing only if the chosen one is, or if it is NaN."""
+    if_true, if_false = map(_require_column_or_number, (if_true, if_false))
+    if any(isinstance(x, SecretSeries) and x.cells.time for x in (if_true, if_false)):
+        days, kinds = zip(*map(_as_days, (if_true, if_false)), strict=True)
+        kind = find_result_kind(
+            "where", [max(kinds) if _is_missing(x) else own for x, own in zip(days, kinds, strict=True)]
+        )
+        return _as_time(choose(condition, *days), kind)
     values = []
     presences = []
     for x in (if_true, if_false):
@@ -261,7 +290,13 @@ class SecretSeries(WithoutRows):
     def values(self) -> Secret:
         return self.as_array()
 
+    @property
+    def dt(self) -> _Durations:
+        return _Durations(self)
+
     def as_array(self) -> Secret:
+        if self.cells.time:
+            require_numbers(self.cells, self.name)
         if self.rows.keep is not None or self._may_have_gaps() or self.cells.is_identifier:
             message = "a column with a filter, missing cells or identifiers cannot become an array"
             raise NotOnShares(message, fix="use the methods of the column, such as mean() or quantile()")
@@ -423,7 +458,7 @@ class SecretSeries(WithoutRows):
     def fillna(self, value: Any) -> SecretSeries:
         if self.cells.presence is None:
             return self.copy()
-        require_numbers(self.cells, self.name)
+        require_numbers(self.cells._replace(time=""), self.name)
         present = SecretSeries(self.cells._replace(presence=None), self.rows, self.name)
         return choose(self.notna(), present, value).rename(self.name)
 
@@ -492,10 +527,16 @@ class SecretSeries(WithoutRows):
     ) -> Any:
         keys = {self.name: self.cells}
         groups = add_empty_classes(group_rows(keys, self.rows), keys, self.rows)
-        if not dropna and self.cells.presence is not None:
-            is_missing: Any = both(self.rows.keep, ~self.cells.presence)
-            masks: Any = np.concatenate([groups.masks, is_missing[:, None]], 1)
+        if not dropna and self.cells.presence is not None and self.tracing.study_rows:
+            # Owners recognize groups only by their routine, to hide a second one and to add less noise.
+            x: Any = self.cells.values.value
+            codes = self.cells.presence.value.after("select", x, x.constant(x.gate.high + 1))  # type: ignore[union-attr]
+            masks = group_rows({self.name: Cells(Secret(self.tracing, codes.read_as("i", 1), True))}, self.rows).masks
             groups = groups._replace(masks=masks, labels=[*groups.labels, np.nan])
+        elif not dropna and self.cells.presence is not None:
+            is_missing: Any = both(self.rows.keep, ~self.cells.presence)
+            widened: Any = np.concatenate([groups.masks, is_missing[:, None]], 1)
+            groups = groups._replace(masks=widened, labels=[*groups.labels, np.nan])
             if groups.is_listed is not None:
                 groups = groups._replace(is_listed=marked([*groups.is_listed, 0]))
         counts = groups.masks.sum(0)
@@ -523,6 +564,19 @@ class SecretSeries(WithoutRows):
         rows = self.rows.filter(both(self.cells.presence, other.cells.presence))
         columns = {(at, x.name): x.cells._replace(presence=None) for at, x in enumerate((self, other))}
         return statistics.compute_covariances(columns, rows, is_correlation=is_correlation)[0, 1]
+
+
+class _Durations:
+    """`column.dt`, of which only `days` is available."""
+
+    def __init__(self, column: SecretSeries) -> None:
+        self._column = column
+
+    def __getattr__(self, name: str) -> SecretSeries:
+        if name == "days" and self._column.cells.time == "duration":
+            return _as_time(self._column, "")
+        fix = "subtract two columns of dates, which qs.expect declares, and use .dt.days; or compare with a date"
+        raise AttributeError(name) from NotOnShares(f"dt.{name} of this column is not available", fix=fix)
 
 
 def _add_operator(method: str, name: str, *, is_reflected: bool = False) -> None:

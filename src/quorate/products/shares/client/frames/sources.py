@@ -12,8 +12,10 @@ from quorate.crypto.digests import KEY_BYTES
 from quorate.errors import BadTable, NotOnShares
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.reference import evaluate
+from quorate.products.shares.client.frames.dates import TimeKind
 from quorate.products.shares.client.tracing.secret import Secret
 from quorate.tables import Column, DataTable
+from quorate.tables.dates import has_date_type, read_dates
 from quorate.tables.frame_columns import FrameColumn, read_column, read_identifiers
 
 
@@ -29,12 +31,22 @@ class PandasType(NamedTuple):
     """Whether a condition consists of comparisons. Its missing cells then hold what those would give for NaN."""
 
 
+@dataclass(frozen=True, kw_only=True)
+class Declaration:
+    """What `qs.expect` says about a table, as far as its cells cannot show that."""
+
+    dates: frozenset[str] = frozenset()
+    rows_per_key: tuple[str, int] = ("", 1)
+    """The column that identifies the people if they may have several rows, and the most rows of one."""
+
+
 class ColumnSource(abc.ABC):
     """A table whose columns are read only if a program uses them. Sources with one `origin` have the same rows."""
 
     names: list[str]
     rows: int
     origin: object
+    declared = Declaration()
 
     @abc.abstractmethod
     def read(self, name: str) -> FrameColumn:
@@ -58,7 +70,8 @@ class TableSource(ColumnSource):
         self._table = table
 
     def read(self, name: str) -> FrameColumn:
-        return read_column(self._table, name)
+        is_date = name in self.declared.dates or has_date_type(self._table, name)
+        return read_dates(self._table, name) if is_date else read_column(self._table, name)
 
     def read_identifiers(self, name: str) -> Column | None:
         with contextlib.suppress(BadTable):
@@ -68,6 +81,8 @@ class TableSource(ColumnSource):
         return read_identifiers(self._table, name, bytes(KEY_BYTES))  # The digests are secret, so they need no salt.
 
     def find_type(self, name: str) -> PandasType:
+        if name in self.declared.dates or has_date_type(self._table, name):
+            return PandasType()
         view = self._table.view(name)
         return PandasType(
             truth="bool" if view.source.is_boolean(view.position) else "",
@@ -86,6 +101,10 @@ class Cells(NamedTuple):
     is_identifier: bool = False
     type: PandasType = PandasType()
     excluded: frozenset[Any] = frozenset()
+    time: TimeKind = ""
+    """Whether the values are the days since 1970, or a number of days."""
+    key_limits: tuple[tuple[int, int], ...] = ()
+    """For the key of a join: the rows of each table that it comes from, and the most rows of one key in that table."""
 
     @property
     def is_boolean(self) -> bool:

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from quorate.errors import NotOnShares
+from quorate.products.shares.client.frames.noisy_moments import estimate_moment
 from quorate.products.shares.client.frames.sources import Cells, Rows, both
 from quorate.products.shares.client.frames.summary import record_step
 from quorate.products.shares.client.tracing import row_functions
@@ -27,7 +28,14 @@ def require_numbers(cells: Cells, name: object) -> Secret:
     if cells.categories or cells.is_identifier:
         fix = "compare it with ==, group by it, or select only the columns of numbers"
         raise NotOnShares(f"the column {name} has text, so it cannot be used as numbers", fix=fix)
+    _require_no_time(cells, name)
     return cells.values
+
+
+def _require_no_time(cells: Cells, name: object) -> None:
+    if cells.time:
+        fix = "take the number of days with .dt.days" if cells.time == "duration" else "compare or subtract dates"
+        raise NotOnShares(f"the column {name} has {cells.time}s, so it cannot be used as numbers", fix=fix)
 
 
 def as_mask(mask: Secret | None, column: Any) -> Any:
@@ -88,6 +96,7 @@ def add_empty_classes(groups: Grouping, keys: dict[Any, Cells], rows: Rows) -> G
 
 
 def _list_labels(cells: Cells, name: object) -> list[Any]:
+    _require_no_time(cells, name)
     value: Any = cells.values.value
     integers = range(value.gate.low, min(value.gate.high, value.gate.low + GROUPS_MAX) + 1)
     if cells.is_identifier or len(integers) > GROUPS_MAX:
@@ -122,6 +131,8 @@ class Sample:
             return self.find_quantiles([_LEVELS.get(statistic, q)])[0]
         x = require_numbers(self._cells, self._name) * 1
         count = self._count(self._used)
+        if x.tracing.noise is not None and statistic != "sum":
+            return estimate_moment(statistic, x, count, self._add, ddof)
         total = self._add(x)
         if statistic in ("sum", "mean"):
             return total if statistic == "sum" else _bound(total / count, x.low, x.high)

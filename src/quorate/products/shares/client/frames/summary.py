@@ -7,7 +7,7 @@ numbers goes through the same steps at once, so that a mistake is reported at it
 from __future__ import annotations
 
 import warnings
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NoReturn
 
 import numpy as np
@@ -29,7 +29,7 @@ _OPERATORS = "add sub mul truediv floordiv mod pow matmul and or"
 _AFTERWARDS = "return the summary, and do that with the result"
 
 
-def record_step(name: str, *arguments: Any, gap: bool = False) -> Any:
+def record_step(name: str, *arguments: Any, gap: bool = False, kind: type[Summary] | None = None) -> Any:
     """Record a step of `pandas_results`, and return its Summary. With `gap`, its sample is computed from NaN."""
     random = np.random.default_rng(0)
 
@@ -48,13 +48,17 @@ def record_step(name: str, *arguments: Any, gap: bool = False) -> Any:
     except (ValueError, TypeError, LookupError, AttributeError) as error:
         message = f"pandas cannot do that with this summary: {type(error).__name__}: {error}"
         raise NotOnShares(message[:300], fix="correct the call") from None
-    found: Any = Summary(ClientStep(name, arguments, {}, (), "O", name), sample)
+    found: Any = (kind or Summary)(ClientStep(name, arguments, {}, (), "O", name), sample)
     return tuple(found[at] for at in range(len(sample))) if isinstance(sample, tuple) else found
+
+
+def _has_rows(operands: Sequence[Any]) -> bool:
+    return any(isinstance(x, LikePandas) and not isinstance(x, Summary) for x in operands)
 
 
 def _forward(name: str) -> Callable[..., Any]:
     def call(self: Summary, *arguments: Any) -> Any:
-        if any(isinstance(x, LikePandas) and not isinstance(x, Summary) for x in arguments):
+        if _has_rows(arguments):
             return NotImplemented
         return record_step("method", self, name, arguments, {})
 
@@ -91,7 +95,7 @@ class Summary(ClientObject):
         return call
 
     def __array_ufunc__(self, ufunc: Any, method: str, *operands: Any, **keywords: Any) -> Any:
-        if method != "__call__":
+        if method != "__call__" or _has_rows(operands):
             return NotImplemented
         return record_step("numpy", f"numpy.{ufunc.__name__}", operands, keywords)
 

@@ -22,7 +22,7 @@ from quorate.errors import BadProposal, InvalidField
 from quorate.home.config import home_folder, load_genesis
 from quorate.products.shares.client.owners.gather import KEYS_MINUTES, WAIT_S, Gathered, Gatherer
 from quorate.products.shares.client.owners.inputs import AVERAGE_PLACES, opened
-from quorate.products.shares.client.owners.join import Joiner
+from quorate.products.shares.client.owners.join import Demands, Joiner
 from quorate.products.shares.client.owners.noise import EPSILON_BUDGET
 from quorate.products.shares.client.owners.proposal_folder import FolderName
 from quorate.products.shares.client.owners.proposal_summary import ProposalReading
@@ -52,6 +52,7 @@ def propose(
     operators: str | Sequence[str] | None = None,
     hours: float = HOURS,
     min_rows: int | None = None,
+    epsilon: float | None = None,
     home: Home = None,
     user: str = USER,
     **unknown: Never,
@@ -67,6 +68,8 @@ def propose(
         hours: How long the proposal is open, in hours; at most 720. Default: 72.
         min_rows: The operators suppress each result that rests on fewer rows. Default: 5, or no suppression if the
             study only adds up products and does not have `style="pandas"`.
+        epsilon: Instead of suppression, the other owners add noise for this differential privacy, from 0.001 to 1,000.
+            Default: no noise.
         home: The Quorate home directory. Default: `QUORATE_HOME`.
         user: The subdirectory of `home` that contains your keys. Default: `client`.
         **unknown: Not accepted. Any other keyword raises InvalidField.
@@ -78,7 +81,8 @@ def propose(
         RevealingPlan: The result would reveal an owner's rows.
     """
     options = {"least": least, "operators": operators, "hours": hours, "home": home, "user": user, **unknown}
-    return _propose(study_of(study, min_rows), folder, named_owners(owners), options)
+    named = named_owners(owners)
+    return _propose(study_of(study, min_rows, epsilon, list(named)), folder, named, options)
 
 
 def propose_average(
@@ -177,6 +181,9 @@ def join(
     allow: Collection[str] = (),
     epsilon_budget: float = EPSILON_BUDGET,
     min_rows: int | None = None,
+    max_bits: int | None = None,
+    protect: str | None = None,
+    table_budget: float | None = None,
     home: Home = None,
     user: str = USER,
     **reading: Unpack[ReadingKeywords],
@@ -192,6 +199,10 @@ def join(
         allow: Weaknesses that you accept, by name. Default: none.
         epsilon_budget: The maximum epsilon that all your averages with noise may spend together. Default: 10.
         min_rows: Decline the proposal unless it suppresses each result that rests on fewer rows. Default: no demand.
+        max_bits: Decline a study whose results can hold more bits about your table. Default: no demand.
+        protect: Decline a study without noise, and charge one with noise to the budget of the table with this name.
+            A study with noise needs it.
+        table_budget: The maximum epsilon that all studies of that table may spend together. Default: as stated last.
         home: The Quorate home directory. Default: `QUORATE_HOME`.
         user: The subdirectory of `home` that contains your keys. Default: `client`.
         **reading: The keywords with which `qs.table` parses a file: `decimal`, `separator`, `header_row`, `encoding`,
@@ -204,10 +215,8 @@ def join(
         BadProposal: The proposal is damaged, or is not the one in `agree`.
     """
     joiner = joiner_of(folder, home, user)
-    joiner.epsilon_budget = epsilon_budget
     require_agreed(joiner, agree)
-    if min_rows is not None:
-        joiner.work.require_suppression(min_rows)
+    joiner.demand(Demands(epsilon_budget, min_rows, max_bits, protect, table_budget))
     joiner.join(opened(joiner.work, table, reading), allow)
     return _run(lambda: joiner.keys_when_drawn(wait_s))
 

@@ -14,12 +14,15 @@ import numpy as np
 from quorate.client.user_text.user_warnings import print_warning
 from quorate.crypto.digests import digest, keyed
 from quorate.errors import BadTable, InvalidField, OwnerRange, OwnerShape, RowsNotAligned
+from quorate.files.file_formatting import plural
 from quorate.files.saved_text import decode_text, read_bytes
 from quorate.model.proposal_files import ColumnRole
 from quorate.model.units import DIGEST_BYTES, Digest
 from quorate.products.shares.client.owners.proposal_summary import ProposedWork
 from quorate.tables import FILE_BYTES_MAX, Column, DataTable, aligned, table
 from quorate.tables.data_table import ColumnView
+from quorate.tables.dates import read_dates
+from quorate.tables.fixed_point import show_day
 from quorate.tables.frame_columns import FrameColumn, read_column, read_identifiers
 from quorate.tables.rounding import FOUND_PLACES_MAX, PlacesAdvice
 
@@ -45,7 +48,7 @@ class _Request(NamedTuple):
 
     @property
     def needs_values(self) -> bool:
-        return self.role in ("", "optional")
+        return self.role in ("", "optional") and not self.column.is_date
 
 
 def opened(work: ProposedWork, source: Any, reading: Mapping[str, Any]) -> Any:
@@ -94,8 +97,12 @@ def numbers_of(work: ProposedWork, position: int, source: Any) -> OwnNumbers:
         )
     order = sorted(range(length), key=keys.__getitem__) if key else slice(None)
     rows = keyed(work.sheet.salt, "rows of a join", *(one.encode() for one in sorted(keys))) if key else NO_ROWS
-    arrays = [_integers(given, column, found)[order] for column, found in zip(columns, read, strict=True)]
-    return OwnNumbers(arrays, rows, [one for request in requests for one in _list_prints(given, request)])
+    arrays = [_integers(given, column, found) for column, found in zip(columns, read, strict=True)]
+    for at, limit in work.list_key_limits(position).items():
+        _require_few_rows(given, columns[at].name, arrays[at], limit)
+    return OwnNumbers(
+        [array[order] for array in arrays], rows, [one for request in requests for one in _list_prints(given, request)]
+    )
 
 
 def _declare_columns(given: DataTable, requests: list[_Request], key: str, rounded: Collection[Column]) -> None:
@@ -114,30 +121,32 @@ def _declare_columns(given: DataTable, requests: list[_Request], key: str, round
         may_round = column.places or column in rounded or given.get_stated_places(column.name) == 0
         places[column.name] = column.places if may_round else None
     given.state(places, {}, {one.name: one.categories for one in columns if one.categories})
-    given.use([one.column.name for one in requests if not one.role], texts=[key] if key else [])
+    given.use([one.column.name for one in requests if not one.role and one.needs_values], texts=[key] if key else [])
 
 
 def _read_columns(given: DataTable, requests: list[_Request], salt: bytes) -> list[FrameColumn]:
     for request in requests:
-        if request.role:  # with --missing drop, it may drop rows, whose other cells are then no error
+        if (
+            request.role or request.column.is_date
+        ):  # with --missing drop, it may drop rows, whose other cells are then no error
             _view(given, request)
     return [_read_request(given, request, salt) for request in requests]
 
 
 def _view(given: DataTable, request: _Request) -> ColumnView:
-    return given.view(request.column.name, as_text=request.role == "identifier")
+    return given.view(request.column.name, as_text=request.role == "identifier" or request.column.is_date)
 
 
 def _read_request(given: DataTable, request: _Request, salt: bytes) -> FrameColumn:
     name = request.column.name
+    if request.role == "presence":  # the values are not converted, so they may be anything
+        return FrameColumn(Column(name, (~_view(given, request).is_missing).astype(np.int64), 0, 0, 1), None)
+    if request.role == "identifier":
+        return FrameColumn(read_identifiers(given, name, salt), None)
+    if request.column.is_date:
+        return _read_dates(given, request)
     if request.role == "optional":
         return read_column(given, name)
-    if request.role == "presence":  # the values are not converted, so they may be anything
-        return FrameColumn(Column(name, (~given.view(name).is_missing).astype(np.int64), 0, 0, 1), None)
-    if request.role == "identifier":
-        identifiers = read_identifiers(given, name, salt)
-        _require_distinct(given, identifiers)
-        return FrameColumn(identifiers, None)
     try:
         return FrameColumn(given[name], None)
     except BadTable as error:
@@ -146,15 +155,29 @@ def _read_request(given: DataTable, request: _Request, salt: bytes) -> FrameColu
         raise
 
 
-def _require_distinct(given: DataTable, identifiers: Column) -> None:
-    first_rows: dict[int, int] = {}
-    for at, identifier in enumerate(identifiers.integers.tolist()):
-        if (first := first_rows.setdefault(identifier, at)) != at:
+def _read_dates(given: DataTable, request: _Request) -> FrameColumn:
+    name = request.column.name
+    found = read_dates(given, name)
+    if found.presence is not None and not request.role:
+        fix = f"skip such rows with --missing drop, or ask the proposer for missing={[name]} in qs.expect"
+        raise BadTable("the date is missing", field=given.place(name, int(found.presence.integers.argmin())), fix=fix)
+    return found
+
+
+def _require_few_rows(given: DataTable, name: str, keys: Any, limit: int) -> None:
+    """Report a key with too many rows now. The operators would notice it after payment, or leave those rows out."""
+    places: dict[int, list[int]] = {}
+    for at, key in enumerate(keys.tolist()):
+        earlier = places.setdefault(key, [])
+        if len(earlier) == limit:
+            others = f" and in {limit - 1:,} more" if limit > 1 else ""
             raise RowsNotAligned(
-                f"the identifier is the same as in {given.place(identifiers.name, first)}",
-                field=given.place(identifiers.name, at),
-                fix=f"combine the rows, or keep one row for each {identifiers.name} with --skip-rows",
+                f"the identifier is the same as in {given.place(name, earlier[0])}{others}",
+                field=given.place(name, at),
+                limit=f"{plural(limit, 'row')} for each {name}",
+                fix="combine the rows, leave some out with --skip-rows, or ask the proposer for more rows_per_key",
             )
+        earlier.append(at)
 
 
 def _list_prints(given: DataTable, request: _Request) -> list[Digest]:
@@ -163,7 +186,7 @@ def _list_prints(given: DataTable, request: _Request) -> list[Digest]:
     They always cover the cells, because the presence of every complete column is the same. A column with missing cells
     has two: another study may have received it without those rows, or with them as zeros.
     """
-    if not request.role:
+    if not request.role and request.needs_values:
         versions = [given.texts(request.column.name)]
     else:
         view = _view(given, request)
@@ -193,8 +216,9 @@ def _integers(given: DataTable, asked: Column, read: FrameColumn) -> Any:
     found, presence = read
     integers = found.integers if presence is None else np.where(presence.integers, found.integers, asked.low)
     for at in np.flatnonzero((integers < asked.low) | (integers > asked.high))[:1]:
+        value = show_day(int(integers[at])) if asked.is_date else found.values[at]
         raise OwnerRange(
-            f"the value {found.values[at]} is outside the proposed range",
+            f"the value {value} is outside the proposed range",
             field=given.place(asked.name, at),
             limit=str(asked),
             fix=f"leave out the row with --skip-rows, {OR_ASK}",

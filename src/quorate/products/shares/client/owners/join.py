@@ -11,7 +11,7 @@ import asyncio
 import contextlib
 import secrets
 from collections.abc import Callable, Collection
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 import numpy as np
@@ -44,9 +44,20 @@ from quorate.products.shares.client.owners.proposal_folder import (
     signed_by,
 )
 from quorate.products.shares.client.owners.proposal_summary import ProposalReading, ProposedWork
+from quorate.products.shares.client.owners.table_budget import TableBudget
 
 REPEATED = "repeated-data"  # the value of --allow that permits data that was used before
 WITHDRAWN = b"withdrawn"
+
+
+class Demands(NamedTuple):
+    """What an owner requires of a proposal. `qs.join` explains each field."""
+
+    epsilon_budget: float = EPSILON_BUDGET
+    min_rows: int | None = None
+    max_bits: int | None = None
+    protect: str | None = None
+    table_budget: float | None = None
 
 
 class _KeptJoin(msgspec.Struct, frozen=True):
@@ -97,6 +108,31 @@ class Joiner:
         self.position = position
         self.name = papers.names[position]
         self.epsilon_budget = EPSILON_BUDGET
+        self.table_budget: TableBudget | None = None
+
+    def demand(self, demands: Demands) -> None:
+        """Raise RevealingPlan unless the proposal meets the owner's demands, and use its budgets from now on."""
+        self.epsilon_budget = demands.epsilon_budget
+        if demands.min_rows is not None:
+            self.work.require_suppression(demands.min_rows)
+        if demands.max_bits is not None:
+            self.work.require_few_bits(self.position, demands.max_bits)
+        if demands.protect is None:
+            if demands.table_budget is not None:
+                message = "--table-budget needs the name of the table"
+                raise errors.ContradictoryOptions(message, field="table-budget", fix="add --protect NAME")
+            return
+        if self.work.is_average or demands.epsilon_budget != EPSILON_BUDGET:
+            message = "--protect and --table-budget are for studies, and --epsilon-budget is for averages"
+            raise errors.ContradictoryOptions(message, field="protect", fix="omit the options of the other kind")
+        if not self._adds_noise:
+            fix = "ask the proposer for a study with --epsilon"
+            raise errors.RevealingPlan("the proposal adds no noise for your table", field="protect", fix=fix)
+        self.table_budget = TableBudget(self._keyring, demands.protect, demands.table_budget, self._has_withdrawn)
+
+    @property
+    def _adds_noise(self) -> bool:
+        return bool(self.work.noise) and self.position in self.work.others
 
     @property
     def reading(self) -> ProposalReading:
@@ -120,13 +156,21 @@ class Joiner:
             raise errors.WrongArguments(
                 f"{self.name} has not contributed a table yet", field="table", fix="pass the file of your table"
             )
-        numbers = None if source is None else numbers_of(self.work, self.position, source)
+        numbers = None if source is None else self._read(source)
         if numbers and not self.has_joined:
             self.papers.require_open()
             self._keyring.keep_paper(self.papers.id, "joined", self._seal(numbers, allow))
         if numbers:
             self._require_same(numbers)
         put(self.papers.folder, f"{self.name}.joined", self._load_join().file)
+
+    def _read(self, source: Any) -> OwnNumbers:
+        try:
+            return numbers_of(self.work, self.position, source)
+        except (errors.BadTable, errors.OwnerRange, errors.RowsNotAligned) as error:
+            if self._adds_noise:
+                error.extend_fix("but noise does not hide what you tell the proposer, so better change the cells")
+            raise
 
     def check(self, source: Any) -> None:
         """Raise the error that `join` would raise for the vector of an average without noise. Write nothing."""
@@ -158,7 +202,7 @@ class Joiner:
         identity = self._draw_verifier.identity
         key = self._draw(KEY_BYTES)
         dealt = deal_own(
-            [*map(self._add_noise, numbers.arrays), np.ones(1, np.int64)],
+            [*self._add_noise(numbers.arrays), np.ones(1, np.int64)],
             papers.inputs.circuit.primes,
             deal_seed(key),
         )
@@ -172,17 +216,32 @@ class Joiner:
         identity.require_first_keys("a consent")
         if papers.sheet.epsilon_milli:
             self._spend()
+        elif self._adds_noise:
+            self._charge_table()
+            self._note_use(numbers, {REPEATED})  # The budget bounds what repeated studies reveal.
         elif self.position in self.work.others:
             self._note_use(numbers, allow)
         signature = identity.sign(CONSENT_DOMAIN, self._draw_verifier.network, value_digest(consent))
         file = JoinedFile(SignedConsent(consent, identity.bundle, signature), blobs)
         return msgspec.msgpack.encode(_KeptJoin(key, list(numbers.prints), encode(file), _digest_of(numbers)))
 
-    def _add_noise(self, array: Any) -> Any:
+    def _add_noise(self, arrays: list[Any]) -> list[Any]:
+        if self._adds_noise:
+            # An operator can know how each position is rounded, so a row's position must not depend on other rows.
+            order = secrets.SystemRandom().sample(range(len(arrays[0])), len(arrays[0]))
+            terms = self.work.list_noise_terms(self.position)
+            return [*(array[order] for array in arrays), *(part for term in terms for part in term.draw())]
         if not (deviation := self.work.deviation):
-            return array
+            return arrays
+        (array,) = arrays
         noise, asked = [gaussian(deviation, secrets.randbelow) for _ in range(array.size)], self.work.columns[0]
-        return np.clip(array + np.array(noise, np.int64), asked.low, asked.high)
+        return [np.clip(array + np.array(noise, np.int64), asked.low, asked.high)]
+
+    def _charge_table(self) -> None:
+        if self.table_budget is None or self.work.noise is None:
+            message = "a study with noise is charged to the privacy budget of your table, which needs a name"
+            raise errors.WrongArguments(message, field="protect", fix="pass one, as in --protect patients")
+        self.table_budget.charge(self.papers.id, self.work.noise.epsilon_milli)
 
     @property
     def epsilon_spent(self) -> float:
@@ -194,7 +253,10 @@ class Joiner:
 
     def _list_active(self, step: str) -> list[Digest]:
         """Return the proposals that have a saved record of `step`, except those that this user withdrew from."""
-        return [one for one in self._keyring.proposals_with(step) if self._keyring.paper(one, "decided") != WITHDRAWN]
+        return [one for one in self._keyring.proposals_with(step) if not self._has_withdrawn(one)]
+
+    def _has_withdrawn(self, proposal: Digest) -> bool:
+        return self._keyring.paper(proposal, "decided") == WITHDRAWN
 
     def _spend(self) -> None:
         """Charge this proposal's epsilon to the user's privacy budget, once. Raises BudgetSpent."""
@@ -313,7 +375,7 @@ class Joiner:
         self._publish("withdrawn", ())
 
     def _require_active(self) -> None:
-        if self._keyring.paper(self.papers.id, "decided") == WITHDRAWN:
+        if self._has_withdrawn(self.papers.id):
             raise errors.OwnerWithdrew(
                 "you have withdrawn from this proposal", field="proposal", fix="ask the proposer for a new proposal"
             )

@@ -15,7 +15,6 @@ DELTA = DELTA_PPB / 10**9
 EPSILON_BUDGET = 10.0  # the default limit on an owner's total privacy loss
 DEVIATION_MIN = 16
 """In units of the last decimal place. From this size, a sum of discrete Gaussians looks like a single one."""
-DEVIATIONS_OF_ROOM = 20  # the allowed range of a value leaves room for this much noise
 
 
 def own_deviation(clip: int, epsilon_milli: int, owners: int) -> int:
@@ -25,7 +24,7 @@ def own_deviation(clip: int, epsilon_milli: int, owners: int) -> int:
 
 
 def epsilon_of_all(each_milli: Iterable[int]) -> float:
-    """Return the combined epsilon of several averages, at the same `DELTA` as a single one."""
+    """Return the combined epsilon of several averages or studies, at the same `DELTA` as a single one."""
     scale = sum(scale_for(one / 1000, DELTA) ** -2 for one in each_milli) ** -0.5
     low, high = 0.0, 1e9
     for _ in range(80):

@@ -10,17 +10,25 @@ from datetime import UTC, datetime
 
 from msgspec.structs import replace
 
+from quorate.client.gaussian_noise import DEVIATIONS_OF_ROOM
 from quorate.errors import BadPlan, BadProposal, InvalidField, RevealingPlan
 from quorate.files.file_formatting import plural
 from quorate.model.job_parts.mpc_plan import VALUE_ELEMENTS_MAX
-from quorate.model.shares.study_outline import MIN_ROWS, StudyOutline
+from quorate.model.shares.study_outline import EDITION, MIN_ROWS, StudyOutline
 from quorate.mpc.plans.circuit import PRIMES
 from quorate.mpc.plans.several_owners import Term, sum_plan, sums_in
-from quorate.products.shares.client.owners.noise import DELTA, DEVIATIONS_OF_ROOM, own_deviation
+from quorate.products.shares.client.owners.noise import DELTA, own_deviation
 from quorate.products.shares.client.owners.proposal_folder import ProposalFolder
 from quorate.products.shares.client.studies.expansion import Expansion, expand
+from quorate.products.shares.client.studies.noise_terms import NoiseTerm
 from quorate.products.shares.client.studies.operations import ROUNDS_TO_INTEGERS, OwnedColumn
-from quorate.products.shares.client.studies.risks import ROWS_CAN_BE_READ, describe_bits, list_warnings
+from quorate.products.shares.client.studies.risks import (
+    FIRST_EDITION,
+    ROWS_CAN_BE_READ,
+    describe_bits,
+    describe_guarantee,
+    list_warnings,
+)
 from quorate.tables import Column, folded
 
 ROWS_PER_SUM, ROWS_MIN = 5, 10
@@ -37,6 +45,7 @@ class ProposalReading:
     Attributes:
         opened_bits: The most bits that a study's results reveal about your table. It is None for an average, and for
             the proposer.
+        epsilon: The differential privacy that the noise of a study gives to each table except the proposer's, or None.
         parameters_from: The other owners whose secret numbers, such as a model, enter a formula on each of your rows.
     """
 
@@ -44,6 +53,7 @@ class ProposalReading:
     lines: dict[str, str]
     opened_bits: int | None = None
     parameters_from: tuple[str, ...] = ()
+    epsilon: float | None = None
 
     def __str__(self) -> str:
         return "\n".join(f"{name}: {text}" for name, text in self.lines.items())
@@ -58,15 +68,25 @@ class ProposedWork:
         self.proposal = papers.proposal
         self.sheet = papers.sheet
         plan = papers.inputs.plan
-        self.own = [numbers[:-1] for numbers in papers.inputs.numbers]
-        numbers = [at for own in self.own for at in own]
+        numbers = [at for own in papers.inputs.numbers for at in own[:-1]]
         _require(len(numbers) == len(self.sheet.columns), "the proposal does not name every column")
         proposed = dict(zip(numbers, self.sheet.columns, strict=True))
+        noise_inputs = {at for at, one in proposed.items() if one.role == "noise"}
+        self.own = [tuple(at for at in own[:-1] if at not in noise_inputs) for own in papers.inputs.numbers]
+        _require(all(self.own), "an owner of the proposal has no column")
         titles = {at: one.name.removesuffix(ROUNDS_TO_INTEGERS) for at, one in proposed.items()}
         categories = [text for one in proposed.values() for text in one.categories]
         _require_readable([*titles.values(), self.sheet.key or "none"], categories)
         self.columns = {
-            at: Column(titles[at], None, one.places, plan.inputs[at].low, plan.inputs[at].high, one.categories)
+            at: Column(
+                titles[at],
+                None,
+                one.places,
+                plan.inputs[at].low,
+                plan.inputs[at].high,
+                one.categories,
+                is_date=one.is_date,
+            )
             for at, one in proposed.items()
         }
         self.roles = {at: one.role for at, one in proposed.items()}
@@ -77,16 +97,37 @@ class ProposedWork:
         self.is_average &= self.sheet.outline is None
         self._proposed = proposed
         self._expansion: Expansion | None = None
-        _require(bool(self.sheet.outline) or not any(self.roles.values()), "only a study with an outline has roles")
+        self.noise = self.sheet.outline.noise if self.sheet.outline else None
+        has_roles = any(one.role or one.is_date or one.rows_max for one in proposed.values())
+        _require(bool(self.sheet.outline) or not has_roles, "only a study with an outline has roles")
         self.sums = self._check_average() if self.is_average else self._check_study()
 
     def require_suppression(self, min_rows: int) -> None:
         """Raise RevealingPlan unless the operators suppress every result over fewer than `min_rows` rows."""
-        proposed = self.sheet.outline.min_rows if self.sheet.outline else 0
+        proposed = self.sheet.outline.min_rows if self.sheet.outline and not self.noise else 0
         if proposed < require_min_rows(min_rows):
             what = f"suppresses results only below {proposed} rows" if proposed else "suppresses no results"
             fix = f"ask the proposer for a study with --min-rows {min_rows}"
             raise RevealingPlan(f"the proposal {what}, but you demand {min_rows}", field="min-rows", fix=fix)
+
+    def require_few_bits(self, position: int, bits_max: int) -> None:
+        """Raise RevealingPlan if a study's results can hold more bits about the table of this owner."""
+        if self.is_average or not (isinstance(bits_max, int) and bits_max >= 0):
+            message = "an average has no count of bits" if self.is_average else f"{bits_max} is not a number of bits"
+            raise InvalidField(message, field="max-bits", fix="pass --max-bits only for a study, with 0 or more")
+        if (bits := self._count_bits(position)) > bits_max:
+            message = f"the study opens up to {plural(bits, 'bit')}, but you allow {bits_max:,}"
+            raise RevealingPlan(message, field="max-bits", fix="ask the proposer for fewer results or narrower ranges")
+
+    def list_key_limits(self, position: int) -> dict[int, int]:
+        """Return the most rows that one value may have in this owner's keys, by their place among its columns."""
+        first = sum(map(len, self.own[:position]))
+        limits = self._expansion.key_limits if self._expansion else {}
+        return {at - first: limit for at, limit in limits.items() if 0 <= at - first < len(self.own[position])}
+
+    def list_noise_terms(self, position: int) -> list[NoiseTerm]:
+        terms = self._expansion.noise if self._expansion else []
+        return [term for term in terms if term.owner == self.papers.names[position]]
 
     @property
     def least_others(self) -> int:
@@ -165,6 +206,13 @@ class ProposedWork:
             raise BadProposal(error.message, field="proposal", fix="ask the proposer for a new proposal") from None
         expected = replace(expansion.plan, is_packed=plan.is_packed)  # the engine changes nothing that is opened
         _require(expected == plan, "the plan does not follow from the study's outline, so it cannot be explained")
+        for position, numbers in enumerate(self.papers.inputs.numbers):
+            count = sum(len(term.inputs) for term in expansion.noise if term.owner == self.papers.names[position])
+            is_ordered = self.own[position] == numbers[: -1 - count]
+            _require(is_ordered, "the inputs of noise are not those that follow from the study's outline")
+        if outline.noise:
+            names = sorted(self.papers.names[position] for position in self.others)
+            _require(list(outline.noise.owners) == names, "the noise must protect each owner except the proposer")
         return expansion
 
     def _list_results(self) -> dict[str, str]:
@@ -182,7 +230,7 @@ class ProposedWork:
         proposer = f"key {proposal.proposer.hex()[:16]}" if own is None else self._name_owner(own)
         until = datetime.fromtimestamp(min(proposal.expires_ms // 1000, 2**37), UTC)
         others = "; ".join(self._gives(at) for at in range(len(self.own)) if at != position)
-        warning = opens = ""
+        warning = privacy = opens = ""
         bits = None
         parameters_from: tuple[str, ...] = ()
         if position is not None and position in self.others and not self.is_average:
@@ -191,8 +239,11 @@ class ProposedWork:
             values = [self.columns[at] for at in self.own[position] if self.roles[at] in ("", "optional")]
             opens = describe_bits(bits, self.shapes[position][0], values)
             parameters_from = self._list_parameter_owners(position)
+            if self.noise:
+                warning, privacy, opens = "", self._describe_guarantee(position), ""
         lines = {
             "warning": warning,
+            "privacy": privacy,
             "opens": opens,
             "proposal": f"{name}, open until {until:%Y-%m-%d %H:%M} UTC",
             "computes": self._average() if self.is_average else self._study(),
@@ -201,9 +252,19 @@ class ProposedWork:
             "owners": f"{others}. The proposer chose these names: ask the owners for their keys.",
             "operators": f"{', '.join(proposal.operators)}. Any two of them together could read all tables.",
             "answer": f"Only the proposer learns the result, and can pass it on: {proposer}.",
-            "reveals": self._reveals(position) if position is not None and position in self.others else "",
+            "edition": FIRST_EDITION if self.sheet.outline and self.sheet.outline.edition < EDITION else "",
+            "reveals": self._reveals(position) if position in self.others and not self.noise else "",
         }
-        return ProposalReading(name, {subject: text for subject, text in lines.items() if text}, bits, parameters_from)
+        epsilon = self.noise.epsilon_milli / 1000 if self.noise else None
+        shown = {subject: text for subject, text in lines.items() if text}
+        return ProposalReading(name, shown, bits, parameters_from, epsilon)
+
+    def _describe_guarantee(self, position: int) -> str:
+        assert self.noise is not None
+        key = max(self.own[position], key=lambda at: self._proposed[at].rows_max)
+        rows_max = self._proposed[key].rows_max
+        person = self.columns[key].name if rows_max else ""
+        return describe_guarantee(self.noise.epsilon_milli / 1000, DELTA, person, rows_max)
 
     def _count_bits(self, position: int) -> int:
         """Return an upper bound on the information that a study's results have about one owner's table."""
@@ -242,6 +303,8 @@ class ProposedWork:
         each = "; ".join(map(self._describe_column, self.own[position]))
         size = f"{self.shapes[position][-1]:,} {'numbers' if self.is_average else 'rows'}"
         matched = f" Rows are matched by {self.sheet.key}; only a digest of that whole column is sent."
+        for at in (at for at in self.own[position] if self._proposed[at].rows_max):
+            size += f", at most {self._proposed[at].rows_max:,} for each {self.columns[at].name}"
         return f"As {self.papers.names[position]}, shares of {size}; {each}.{matched if self.sheet.key else ''}"
 
     def _describe_column(self, at: int) -> str:
@@ -269,11 +332,15 @@ class ProposedWork:
 
     def _study(self) -> str:
         if self._expansion and self.sheet.outline:
-            return (
-                f"The {plural(sum(self._expansion.results.values()), 'number')} below, up to constant factors, and "
-                f"what follows from them. The operators suppress each that rests on fewer than "
-                f"{self.sheet.outline.min_rows} rows."
-            )
+            count = plural(sum(self._expansion.results.values()), "number")
+            words = f"The {count} below, up to constant factors, and what follows from them."
+            if self.noise:
+                return (
+                    f"{words} The owners add noise for epsilon {self.noise.epsilon_milli / 1000:g}. The noise of a "
+                    "mean is about that of its sum, divided by its rows."
+                )
+            unit = "people" if any(one.rows_max for one in self._proposed.values()) else "rows"
+            return f"{words} The operators suppress each that rests on fewer than {self.sheet.outline.min_rows} {unit}."
         terms = sorted(self.sums, key=lambda term: (len(term), term))
         shown = ", ".join(" * ".join(self.columns[at].name for at in term) for term in terms)
         return f"At most these {len(terms)} sums over all rows, and what follows from them: {shown}."

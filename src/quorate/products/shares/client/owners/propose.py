@@ -14,10 +14,11 @@ import msgspec
 
 from quorate.api.error_codes import error_named
 from quorate.client.client import Client
+from quorate.client.gaussian_noise import DEVIATIONS_OF_ROOM
 from quorate.client.payments.money import account_named
 from quorate.client.wall_clock import now_ms
 from quorate.crypto.digests import KEY_BYTES, value_digest
-from quorate.errors import BadEpsilon, InvalidField, NameTaken, UnknownAccount, WrongArguments
+from quorate.errors import BadEpsilon, ContradictoryOptions, InvalidField, NameTaken, UnknownAccount, WrongArguments
 from quorate.files.local_paths import require_local
 from quorate.model.demands import operators_named
 from quorate.model.job import PARTS
@@ -26,6 +27,7 @@ from quorate.model.proposal_files import ProposalFile, ProposalSheet, ProposedCo
 from quorate.model.responses.views import Quote
 from quorate.model.serialization.codec import encode
 from quorate.model.shares.mpc_owners import OWNERS_MAX, DataOwner, OwnersProposal
+from quorate.model.shares.study_outline import EPSILON_MAX, StudyNoise
 from quorate.model.units import AMOUNT_MAX, Millis, NodeId
 from quorate.model.users.grant import DID, account_of
 from quorate.mpc.plans.checker import check
@@ -34,25 +36,27 @@ from quorate.products.shares.client.drafts import plan_draft
 from quorate.products.shares.client.engine_choice import choose_engine
 from quorate.products.shares.client.functions import whole_number
 from quorate.products.shares.client.owners.inputs import AVERAGE_PLACES
-from quorate.products.shares.client.owners.noise import DEVIATIONS_OF_ROOM, own_deviation
+from quorate.products.shares.client.owners.noise import own_deviation
 from quorate.products.shares.client.owners.proposal_folder import PROPOSAL, FolderName, ProposalFolder, put, signed_by
 from quorate.products.shares.client.owners.proposal_summary import ProposedWork, require_min_rows
 from quorate.products.shares.client.program import SharesProgram
 from quorate.products.shares.client.sessions.postprocessing import Earlier, packed
-from quorate.products.shares.client.studies.study_tracing import Proposed, trace_study
+from quorate.products.shares.client.studies.study_tracing import Proposed, fit_edition, trace_study
 from quorate.tables import column_of
 from quorate.tables.fixed_point import FOUND_PLACES_MAX
 
 HOURS, HOURS_MAX = 72, 24 * 30
 TRIED_MAX = 64  # the most combinations of operators that are quoted
-EPSILON_MAX = 1000
 AVERAGED_MAX = 8_300_000
 """The most numbers, over all owners, whose shares fit into the input of one operator."""
 OwnerNames = Mapping[str, str] | Sequence[str]
 
 
-def study_of(program: SharesProgram, min_rows: int | None = None) -> Proposed:
-    """Return the proposal of a study, which suppresses results over fewer than `min_rows` rows."""
+def study_of(
+    program: SharesProgram, min_rows: int | None = None, epsilon: float | None = None, others: Sequence[str] = ()
+) -> Proposed:
+    """Return the proposal of a study. It suppresses results over fewer than `min_rows` rows, or else the `others`,
+    which are the owners except the proposer, add noise for `epsilon`."""
     if not isinstance(program, SharesProgram):
         raise InvalidField(
             "the study (the joint computation that you propose) is not a function marked with @qs.program",
@@ -61,7 +65,13 @@ def study_of(program: SharesProgram, min_rows: int | None = None) -> Proposed:
         )
     if min_rows is not None:
         require_min_rows(min_rows)
-    return trace_study(program.__wrapped__, program.stated, min_rows)  # type: ignore[attr-defined]
+    noise = None
+    if epsilon is not None:
+        if min_rows is not None:
+            message = "a study with noise suppresses nothing, because that would depend on the data"
+            raise ContradictoryOptions(message, field="min-rows", fix="omit either --min-rows or --epsilon")
+        noise = StudyNoise(_epsilon_milli(epsilon), tuple(sorted(others)))
+    return trace_study(program.__wrapped__, program.stated, min_rows, noise=noise)  # type: ignore[attr-defined]
 
 
 class AverageTerms(NamedTuple):
@@ -101,7 +111,11 @@ def average_of(names: Sequence[str], terms: AverageTerms) -> Proposed:
             fix="pass a value such as --clip 1",
         )
     clip = math.floor(Fraction(str(terms.clip or 0)) * 10**places)
-    epsilon_milli = 0 if terms.epsilon is None else _epsilon_milli(terms.epsilon, clip)
+    if terms.epsilon is not None and not clip:
+        raise BadEpsilon(
+            "epsilon was passed without clip", field="epsilon", fix="pass both, such as --clip 1 --epsilon 2"
+        )
+    epsilon_milli = 0 if terms.epsilon is None else _epsilon_milli(terms.epsilon)
     high = clip + (epsilon_milli and DEVIATIONS_OF_ROOM * own_deviation(clip, epsilon_milli, 2))
     low = -high
     if terms.range is not None:
@@ -115,14 +129,13 @@ def average_of(names: Sequence[str], terms: AverageTerms) -> Proposed:
     )
 
 
-def _epsilon_milli(epsilon: float, clip: int) -> int:
-    if not (clip and 0.001 <= epsilon <= EPSILON_MAX):
-        limit = f"0.001 to {EPSILON_MAX}, together with clip"
+def _epsilon_milli(epsilon: float) -> int:
+    if not 0.001 <= epsilon <= EPSILON_MAX:
         raise BadEpsilon(
-            f"the differential privacy parameter epsilon {epsilon:g} is out of range, or was passed without clip",
+            f"the differential privacy parameter epsilon {epsilon:g} is out of range",
             field="epsilon",
-            limit=limit,
-            fix="pass both, such as --clip 1 --epsilon 2",
+            limit=f"0.001 to {EPSILON_MAX}",
+            fix="pass a value such as --epsilon 1",
         )
     return math.floor(Fraction(str(epsilon)) * 1000)
 
@@ -166,7 +179,9 @@ async def propose(client: Client, folder: FolderName, proposed: Proposed, terms:
         )
     require_closed(check(proposed.plan))
     accounts = await _find_accounts(client, list(proposed.columns), terms.owners)
-    plan = choose_engine(proposed.plan, await tools.submitter.learn_protocol(PACKED_PROTOCOL))
+    protocol = await tools.submitter.learn_protocol(PACKED_PROTOCOL)
+    proposed = fit_edition(proposed, protocol)
+    plan = choose_engine(proposed.plan, protocol)
     columns = tuple(one for own in proposed.columns.values() for one in own)
     sheet = ProposalSheet(tools.draw(KEY_BYTES), columns, *proposed[3:])
     proposal = OwnersProposal(

@@ -25,9 +25,8 @@ EXACT_EQUATIONS_MAX = 24
 EXACT_BITS_MAX = 4096
 """A fraction with more bits becomes a float, because a loop can double its length in each iteration."""
 SUPPRESSED = (
-    "the operators suppressed some results, which are NaN: a group, a filter, a condition or a curve's risk set had "
-    "too few rows, or a regression had fewer than three for each coefficient; merge small groups, or omit rare "
-    "categories and covariates"
+    "the operators suppressed some results, which are NaN, because they rest on too few rows or would reveal a group "
+    "that does; preview on similar tables names the rule; merge small groups, or omit rare categories and covariates"
 )
 _DENOMINATOR_MAX = 10**6
 _KEEP_NAN = frozenset({

@@ -17,11 +17,13 @@ from quorate.mpc.plans.circuit import Gate
 from quorate.products.shares.client.studies.layouts import Layout
 from quorate.products.shares.client.studies.operations import (
     ELEMENTWISE,
+    JOINS,
     MODEL_OPERANDS,
     MODELS,
     MOVES,
     SUMS,
     OwnedColumn,
+    name_analysis,
     require,
 )
 from quorate.products.shares.client.tracing.routines.catalogue import ARGUMENT_POINT
@@ -164,7 +166,30 @@ class Glossary:
             return [_negate(_describe_arithmetic("equal", self._differences[given[0].at]))]
         if name in (*_SIGNS, "multiply", "negate", "absolute", "maximum", "minimum", "select"):
             return [_describe_arithmetic(name, given)]
+        if name in MODELS and name.endswith("_coefficients"):
+            return self._describe_coefficients(step, given, results)
         return _describe_routine(step, given, results, self._show_list)
+
+    def _describe_coefficients(
+        self, step: OutlineStep, given: Sequence[Described], results: Sequence[Fixed]
+    ) -> list[Formula]:
+        """Name the model once, and each coefficient by its covariate. Least squares ends with its outcome."""
+        model = name_analysis(step.operation)
+        whole = _describe_routine(OutlineStep(model, (), ()), given, results, self._show_list)
+        name = self._define(whole[0].text)
+        covariates = [one.formula for one in given[len(MODEL_OPERANDS[model]) :]]
+        outcome = covariates.pop().factor if model == "linear" else 1
+        labelled = [] if model == "cox" else [Formula("intercept")]
+        found = [
+            Formula(f"{name}[{one.show(is_nested=False)}]", outcome * Fraction(2) ** x.point / one.factor)
+            for one, x in zip([*labelled, *covariates], results, strict=False)
+        ]
+        return [*found, *whole[len(found) :]]
+
+    def _define(self, text: str) -> str:
+        name = self.definitions.setdefault(text, f"value{len(self.definitions) + 1}")
+        require(len(self.definitions) <= DEFINITIONS_MAX, *_TOO_INTRICATE)
+        return name
 
     def _show_list(self, numbers: tuple[int, ...], factor: Fraction) -> str:
         """Return the numbers divided by `factor`, or the name of that list if it is long."""
@@ -186,9 +211,7 @@ class Glossary:
         require(max(formula.factor.as_integer_ratio()).bit_length() <= _FACTOR_BITS_MAX, *_TOO_INTRICATE)
         if len(formula.text) <= INLINE_CHARACTERS_MAX:
             return formula
-        name = self.definitions.setdefault(formula.text, f"value{len(self.definitions) + 1}")
-        require(len(self.definitions) <= DEFINITIONS_MAX, *_TOO_INTRICATE)
-        return formula._replace(text=name, is_atom=True, opposite="")
+        return formula._replace(text=self._define(formula.text), is_atom=True, opposite="")
 
 
 def _is_exact_secret(value: Described) -> bool:
@@ -324,12 +347,13 @@ def _describe_routine(
     results: Sequence[Fixed],
     show_list: Callable[[tuple[int, ...], Fraction], str],
 ) -> list[Formula]:
-    name = step.operation
+    name = name_analysis(step.operation)
     texts = [one.formula.show() for one in given]
     if name == "groups":
         return [Formula(f"in each group of {' and '.join(texts)}", is_atom=False)]
-    if name == "join":
-        flags = f"whether a value occurs twice in {texts[0]} or in {texts[1]}", f"{texts[0]} matches {texts[1]}"
+    if name in JOINS:
+        how_often = "twice" if name == "join" else "more often than declared"
+        flags = f"whether a value occurs {how_often} in {texts[0]} or in {texts[1]}", f"{texts[0]} matches {texts[1]}"
         columns = [one.formula._replace(text=f"matched({one.formula.show()})", opposite="") for one in given[2:]]
         return [*(Formula(text, is_atom=False) for text in flags), *(one._replace(column="") for one in columns)]
     rows = "" if given[0].formula.numbers else f", for the rows where {given[0].formula.text}"
@@ -349,7 +373,7 @@ def _describe_routine(
         text = f"the excess events and their covariance (log-rank), for the time {texts[1]} and the event {texts[2]}"
     else:
         assert name in MODELS
-        text = _describe_model(name, texts[1:])
+        text = _describe_model(name, texts[1:], is_deviance=step.operation.endswith("_deviance"))
     formula = Formula(text + rows, factor, is_atom=False)
     if name == "cox":
         count = Formula(f"the number of events {texts[2]} with another row at risk{rows}", is_atom=False)
@@ -357,14 +381,17 @@ def _describe_routine(
     return [formula] * len(results)
 
 
-def _describe_model(name: str, texts: list[str]) -> str:
+def _describe_model(name: str, texts: list[str], *, is_deviance: bool) -> str:
     if name == "linear":
         return f"the number, the sums and the sums of all pairwise products of {', '.join(texts)} (least squares)"
     operands = MODEL_OPERANDS[name][1:]  # the caller describes the mask
     used = [(role, text) for role, text in zip(operands, texts, strict=False) if text != _UNUSED_OPERANDS.get(role)]
     outcome = " ".join(_OPERAND_PHRASES[role].format(text) for role, text in used)
     covariates = texts[len(operands) :]
+    model = f"{_MODEL_NAMES[name]} regression of {outcome} on {', '.join(covariates)}"
+    if is_deviance:
+        return f"the deviance{'' if name == 'cox' else ' and the total of the counts'} of {model}"
     return (
-        f"{_MODEL_NAMES[name]} regression of {outcome} on {', '.join(covariates)}: its coefficients, gradient and "
-        "information matrix, and the means, spreads and correlations of the covariates"
+        f"{model}: its coefficients, gradient and information matrix, and the means, spreads and correlations of the "
+        "covariates"
     )

@@ -11,7 +11,7 @@ from typing import NamedTuple, TypeAlias
 
 from quorate.model.shares.study_outline import OutlineStep
 from quorate.mpc.plans.circuit import Gate
-from quorate.products.shares.client.studies.operations import BY_GROUP, ELEMENTWISE, MOVES, OwnedColumn, require
+from quorate.products.shares.client.studies.operations import BY_GROUP, ELEMENTWISE, JOINS, MOVES, OwnedColumn, require
 
 Axis: TypeAlias = tuple[int, ...] | str
 """The tables whose rows an axis has, in their order, or one of the next two."""
@@ -34,6 +34,11 @@ class Layout(NamedTuple):
     def row_axes(self) -> list[int]:
         return [at for at, axis in enumerate(self.axes) if isinstance(axis, tuple)]
 
+    @property
+    def tables(self) -> tuple[int, ...]:
+        """The tables of the first axis of rows, in their order."""
+        return next((axis for axis in self.axes if isinstance(axis, tuple)), ())
+
 
 def lay_out_input(owned: OwnedColumn) -> Layout:
     if owned.given.shape == (1,):
@@ -43,6 +48,13 @@ def lay_out_input(owned: OwnedColumn) -> Layout:
 
 def lay_out_public(gate: Gate) -> Layout:
     return Layout(tuple(UNIFORM if length == 1 or gate.low == gate.high else PLAIN for length in gate.shape))
+
+
+def find_summed_rows(step: OutlineStep, given: Sequence[Layout]) -> tuple[int, ...] | None:
+    """Return the tables over whose rows a `sum`, `dot` or `matmul` runs, or None if it adds along another axis."""
+    places = step.attributes[:1] if step.operation == "sum" else (1, 0) if step.operation == "matmul" else (-1, -1)
+    axes = [layout.axes[at] for layout, at in zip(given, places, strict=True)]
+    return next((axis for axis in axes if isinstance(axis, tuple)), None)
 
 
 def require_summary(layout: Layout) -> None:
@@ -136,12 +148,12 @@ def _concatenate(layouts: Sequence[Layout], along: int) -> Layout:
 
 def _lay_out_routine(name: str, given: Sequence[tuple[Gate, Layout]], results: Sequence[Gate]) -> list[Layout]:
     layouts = [layout for _, layout in given]
-    columns = given[1:] if name == "join" else given
+    columns = given[1:] if name in JOINS else given
     require(all(len(gate.shape) == 1 + (name in BY_GROUP and not at) for at, (gate, _) in enumerate(given)))
     require(len({gate.shape[0] for gate, _ in columns}) == 1)
     rows = _unite([layout.axes[0] for _, layout in columns])
     require(isinstance(rows, tuple) and len(layouts[0].row_axes) <= 1, f"the plan applies {name} to other than rows")
-    if name == "join":
+    if name in JOINS:
         left, right = layouts[:2]
         fix = "merge on a column of the tables themselves"
         require(left.is_key and right.is_key, "the plan joins on a key that it has computed", fix)

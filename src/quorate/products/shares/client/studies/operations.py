@@ -14,17 +14,22 @@ ELEMENTWISE = frozenset({
 })  # fmt: skip
 MOVES = frozenset({"reshape", "transpose", "broadcast", "slice", "take", "windows", "cumsum"})
 SUMS = frozenset({"sum", "dot", "matmul"})
-MODEL_OPERANDS = {
+JOINS = frozenset({"join", "lookup"})
+_FITS = {
     "linear": ("mask",),
     "logistic": ("mask", "outcome", "trials"),
     "poisson": ("mask", "outcome", "weights", "offset"),
     "cox": ("mask", "time", "event", "strata"),
 }
-"""The operands of each model that come before its covariates."""
+_DERIVED = {f"{model}_{part}" for model in _FITS for part in ("coefficients", "deviance")} - {"linear_deviance"}
+MODEL_OPERANDS = {name: _FITS[name.partition("_")[0]] for name in (*_FITS, *_DERIVED)}
+"""For each routine that fits a model, the operands that come before its covariates."""
+SECOND_EDITION = frozenset({"lookup", *_DERIVED})
+"""The routines that an outline of the first edition cannot have."""
 MODELS = frozenset(MODEL_OPERANDS)
 BY_GROUP = frozenset({"quantiles", "kaplan_meier", "logrank"})
 """The first operand of these has a mask for each group. That of the models and of `ranks` is one mask."""
-KNOWN = ELEMENTWISE | MOVES | SUMS | MODELS | BY_GROUP | {"concatenate", "groups", "join", "ranks"}
+KNOWN = ELEMENTWISE | MOVES | SUMS | MODELS | BY_GROUP | JOINS | {"concatenate", "groups", "ranks"}
 ROUNDS_TO_INTEGERS = " "
 """Ends the name of a column for which a study declares 0 decimal places, so that owners round it; an undeclared one is
 never rounded. Earlier releases would reject a new field in a proposal, but they ignore this space in a name."""
@@ -37,6 +42,11 @@ class OwnedColumn(NamedTuple):
     table: int
     column: ProposedColumn
     given: PlanInput
+
+
+def name_analysis(operation: str) -> str:
+    """Return the name of a routine, or that of the model whose coefficients or deviance it computes."""
+    return operation.partition("_")[0] if operation in _DERIVED else operation
 
 
 def require(

@@ -10,6 +10,7 @@ import math
 import operator
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -30,6 +31,7 @@ from quorate.products.shares.client.studies.study_tracing import find_expected, 
 from quorate.products.shares.client.studies.suppression import Rule
 from quorate.products.shares.client.tracing.tracer import read_argument, tables_in, trace
 from quorate.tables import Column, DataTable
+from quorate.tables.dates import read_dates
 from quorate.tables.frame_columns import FrameColumn, read_column, read_identifiers
 
 
@@ -98,14 +100,9 @@ def _trace_declared(
         )
     if proposed.outline is None:
         return None
-    inputs = iter(proposed.plan.inputs)
-    columns = []
-    arrays = []
-    for position, (name, own) in enumerate(zip(names, proposed.columns.values(), strict=True)):
-        for column in own:
-            columns.append(OwnedColumn(name, 0 if proposed.key else position, column, next(inputs)))
-            arrays.append(_read_as_declared(tables[name], columns[-1]))
-        next(inputs)  # The last input of an owner only marks that it takes part.
+    by_owner = dict(zip(proposed.columns, names, strict=True))
+    columns = proposed.list_owned_columns()
+    arrays = [_read_as_declared(tables[by_owner[owned.owner]], owned) for owned in columns]
     return _TracedStudy(proposed.outline, proposed.finish, columns, arrays)
 
 
@@ -142,10 +139,10 @@ def _read_as_declared(table: DataTable, owned: OwnedColumn) -> Any:
     name = declared.name.strip()
     if declared.role == "identifier":
         return read_identifiers(table, name, bytes(32)).integers
-    is_present = ~table.view(name).is_missing
+    is_present = ~table.view(name, as_text=declared.is_date).is_missing
     if declared.role == "presence":
         return is_present.astype(np.int64)
-    values = read_column(table, name).values
+    values = (read_dates if declared.is_date else read_column)(table, name).values
     if declared.categories:
         codes = {label: code for code, label in enumerate(declared.categories)}
         labels = np.array(values.categories, object)[values.integers] if values.categories else values.values
@@ -217,8 +214,12 @@ def _apply_rules(study: _TracedStudy) -> Iterator[SuppressedResults]:
         return
     flagged = [np.asarray(x, object) * 2 + 1 for x in compute_outputs(study.outline, study.columns, study.arrays)]
     undefined = set(_name_gaps(study.finish, flagged))  # such as the mean of an empty group
+    find = partial(find_hidden, study.outline, study.columns, study.arrays)
     for rule in Rule:
-        hidden = find_hidden(study.outline, study.columns, study.arrays, {rule})
+        if rule is Rule.COMPLEMENT:  # It applies only to what the other rules leave.
+            hidden = [*map(operator.ne, find(frozenset(Rule)), find(frozenset(Rule) - {rule}))]
+        else:
+            hidden = find({rule})
         if not any(map(np.any, hidden)):
             continue
         opened = [np.where(is_hidden, 0, x) for x, is_hidden in zip(flagged, hidden, strict=True)]

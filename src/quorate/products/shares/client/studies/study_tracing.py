@@ -9,19 +9,21 @@ from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
-from quorate.errors import BadPlan, InvalidField, RevealingPlan, WrongArguments
+from quorate.errors import BadPlan, InvalidField, OtherVersion, RevealingPlan, WrongArguments
 from quorate.model.job_parts.mpc_plan import Plan, PlanInput
 from quorate.model.proposal_files import ColumnRole, ProposedColumn
-from quorate.model.shares.study_outline import MIN_ROWS, StudyOutline
+from quorate.model.shares.study_outline import EDITION_PROTOCOL, MIN_ROWS, StudyNoise, StudyOutline
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.several_owners import owned_plan, require_closed, sums_in
 from quorate.products.shares.client.frames.frame import choose_tracing
-from quorate.products.shares.client.studies.expansion import expand
+from quorate.products.shares.client.studies.expansion import expand, needs_second_edition
+from quorate.products.shares.client.studies.noise_terms import add_variances
 from quorate.products.shares.client.studies.operations import ROUNDS_TO_INTEGERS, OwnedColumn
 from quorate.products.shares.client.studies.stand_ins import ExpectedTable, StandIn, resize
 from quorate.products.shares.client.tracing.tracer import Traced, trace
 from quorate.tables import Column
 
+NOISE_COLUMN = ProposedColumn("noise", 0, (), "noise")
 _ONE_TABLE = "a single owner calls study.run(qs.table(...)) instead"
 
 
@@ -36,18 +38,28 @@ class Proposed(NamedTuple):
     epsilon_milli: int = 0
     outline: StudyOutline | None = None
 
+    def list_owned_columns(self) -> list[OwnedColumn]:
+        """Return each input of the plan, except the last of each owner, which only marks that it takes part."""
+        inputs = iter(self.plan.inputs)
+        found = []
+        for position, (owner, own) in enumerate(self.columns.items()):
+            found += [OwnedColumn(owner, 0 if self.key else position, column, next(inputs)) for column in own]
+            next(inputs)
+        return found
+
 
 def trace_study(
     function: Callable[..., Any],
     options: Mapping[str, Any],
     min_rows: int | None = None,
     rows: Mapping[str, int] | None = None,
+    noise: StudyNoise | None = None,
 ) -> Proposed:
     """Trace a study with the `options` of its decorator. Each parameter with an `expect` default names an owner, with
     hyphens for underscores.
 
-    It gets an outline if it does more than add up products, has the style of pandas, or `min_rows` is given. For a
-    preview, `rows` replaces the declared number of rows of each parameter.
+    It gets an outline if it does more than add up products, has the style of pandas, or `min_rows` or `noise` is given.
+    For a preview, `rows` replaces the declared number of rows of each parameter.
     """
     for option in sorted(options.keys() - {"places", "style"}):
         raise InvalidField(
@@ -65,6 +77,8 @@ def trace_study(
         message = "joined tables need the same key and number of rows"
         raise WrongArguments(message, field="study", fix="pass the same rows and key to each qs.expect")
     study = _Study(function, options, expected)
+    if noise:
+        return study.propose_noisy(noise)
     if study.style == "numpy" and min_rows is None:
         with contextlib.suppress(BadPlan, RevealingPlan):  # A study of sums stays one that older releases can join.
             return study.propose_sums()
@@ -89,15 +103,18 @@ class _Study:
         self._expected = expected
         self._key = next(iter(expected.values())).key
         self._stand_ins = {name: StandIn(one) for name, one in expected.items()}
-        if self.style == "numpy" and any(one.identifiers or one.optional for one in expected.values()):
-            message = "only the style of pandas has identifiers and missing cells"
+        extras = (one.identifiers or one.optional or one.dates or one.rows_per_key[0] for one in expected.values())
+        if self.style == "numpy" and any(extras):
+            message = "only the style of pandas has identifiers, missing cells, dates and rows_per_key"
             raise WrongArguments(message, field="study", fix='write @qs.program(style="pandas")')
 
-    def _trace(self, min_rows: int) -> tuple[Traced, dict[int, OwnedColumn]]:
+    def _trace(
+        self, min_rows: int, variances: Mapping[int, Any] | None = None
+    ) -> tuple[Traced, dict[int, OwnedColumn]]:
         """Return the recording, and the columns that it uses by their number in it, in the order of their owners."""
         tables = {name: one if self.style == "pandas" else one.table for name, one in self._stand_ins.items()}
         rows = min((one.rows for one in self._stand_ins.values() if one.rows > 1), default=1) if min_rows else 0
-        options = choose_tracing(self._options)._replace(min_rows=min_rows, study_rows=rows)
+        options = choose_tracing(self._options)._replace(min_rows=min_rows, study_rows=rows, noise=variances)
         traced = trace(self._function, (), tables, options)
         numbers = {id(array): at for at, array in enumerate(traced.arrays)}
         used = {}
@@ -128,16 +145,52 @@ class _Study:
 
     def propose_outline(self, min_rows: int) -> Proposed:
         traced, used = self._trace(min_rows)
-        assert traced.outline is not None
-        numbers = {at: number for number, at in enumerate(used)}
-
-        def renumber(values: tuple[int, ...]) -> tuple[int, ...]:
-            return tuple(numbers.get(at, at) for at in values)
-
-        steps = tuple(replace(step, operands=renumber(step.operands)) for step in traced.outline.steps)
-        outline = replace(traced.outline, steps=steps, outputs=renumber(traced.outline.outputs))
+        outline = _order_by_owner(traced, used)
         plan = expand(outline, list(used.values())).plan
         return Proposed(plan, traced.finish, _group_columns(used), self._key, outline=outline)
+
+    def propose_noisy(self, noise: StudyNoise) -> Proposed:
+        """Trace twice, because standard errors need the size of the noise, which depends on the whole study."""
+        first, used = self._trace(MIN_ROWS, {})
+        outline = replace(_order_by_owner(first, used), noise=noise)
+        expansion = expand(outline, list(used.values()))
+        variances = {first.outline_gates[at]: one for at, one in add_variances(expansion.noise).items()}
+        second, _ = self._trace(MIN_ROWS, variances)
+        if second.outline != first.outline:
+            message = "the study's function computes something else each time that it is called"
+            raise WrongArguments(message, field="study", fix="draw any random numbers outside the function")
+        columns = _group_columns(used)
+        for term in expansion.noise:
+            columns[term.owner] += [NOISE_COLUMN] * len(term.inputs)
+        return Proposed(expansion.plan, second.finish, columns, self._key, outline=outline)
+
+
+def _order_by_owner(traced: Traced, used: dict[int, OwnedColumn]) -> StudyOutline:
+    """Return the outline with its columns in the order of `used`."""
+    assert traced.outline is not None
+    numbers = {at: number for number, at in enumerate(used)}
+
+    def renumber(values: tuple[int, ...]) -> tuple[int, ...]:
+        return tuple(numbers.get(at, at) for at in values)
+
+    steps = tuple(replace(step, operands=renumber(step.operands)) for step in traced.outline.steps)
+    return replace(traced.outline, steps=steps, outputs=renumber(traced.outline.outputs))
+
+
+def fit_edition(proposed: Proposed, protocol: int) -> Proposed:
+    """Return a study as a network of this protocol can run it. Raises OtherVersion if it cannot."""
+    if proposed.outline is None or protocol >= EDITION_PROTOCOL:
+        return proposed
+    columns = proposed.list_owned_columns()
+    if needs_second_edition(proposed.outline, columns):
+        raise OtherVersion(
+            f"noise, dates, rows_per_key, a deviance and coefficients in rows need protocol {EDITION_PROTOCOL} in a "
+            f"study, but the network has {protocol}",
+            field="study",
+            fix="have all nodes install Quorate 0.8.0 and the founder run quorate network upgrade",
+        )
+    outline = replace(proposed.outline, edition=1)
+    return proposed._replace(plan=expand(outline, columns).plan, outline=outline)
 
 
 def _group_columns(used: dict[int, OwnedColumn]) -> dict[str, list[ProposedColumn]]:
@@ -151,4 +204,6 @@ def _propose_column(column: Column, role: ColumnRole, expected: ExpectedTable) -
     name = column.name.rstrip(ROUNDS_TO_INTEGERS)
     if column.name in expected.declared and not column.places and role != "presence":
         name += ROUNDS_TO_INTEGERS
-    return ProposedColumn(name, column.places, tuple(map(str, column.categories)), role)
+    person, rows_max = expected.rows_per_key
+    categories, is_date = tuple(map(str, column.categories)), column.name in expected.dates
+    return ProposedColumn(name, column.places, categories, role, is_date, rows_max * (column.name == person))

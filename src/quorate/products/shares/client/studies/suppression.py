@@ -2,7 +2,8 @@
 
 A *condition* is a value that is 0 or 1 in each row. Wherever rows are summed, those that the conditions have not zeroed
 must be enough. Every other condition that went into the sum must also hold for enough of them, and must fail for none
-or for enough. Otherwise `1 + x * (id == 7)` would count as a sum over all rows. The counts stay secret.
+or for enough. Otherwise `1 + x * (id == 7)` would count as a sum over all rows. The counts stay secret. Where a person
+may have several rows, they are counts of people.
 """
 
 from __future__ import annotations
@@ -10,11 +11,21 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from enum import Enum
+from functools import partial
 from typing import NamedTuple, TypeAlias
 
 from quorate.model.shares.study_outline import OutlineStep
 from quorate.products.shares.client.studies.layouts import Layout
-from quorate.products.shares.client.studies.operations import ELEMENTWISE, MODEL_OPERANDS, MOVES, SUMS, require
+from quorate.products.shares.client.studies.operations import (
+    ELEMENTWISE,
+    JOINS,
+    MODEL_OPERANDS,
+    MOVES,
+    SUMS,
+    name_analysis,
+    require,
+)
+from quorate.products.shares.client.studies.people import People
 from quorate.products.shares.client.tracing.routines.fixed import Fixed, concatenate, stack_columns
 from quorate.products.shares.client.tracing.routines.survival import count_sparse_events, keep_observed
 
@@ -34,6 +45,7 @@ class Rule(Enum):
     OVERLAP = "each flag of a regression, and the overlap of any two, must have no row, or at least {min_rows}"
     REFERENCE = "the reference category of a regression must have no row, or at least {min_rows}"
     RISK_SET = "a survival curve needs at least {min_rows} rows at risk, at its time and at each event before"
+    COMPLEMENT = "a total less the groups that are shown must not reveal one that is hidden"
     EVENTS = "a Cox regression needs at least {min_rows} events at which another row is at risk"
 
 
@@ -68,7 +80,7 @@ class Guarded(NamedTuple):
 
 
 _Count: TypeAlias = Callable[[Fixed], Fixed]
-"""Counts the rows in which a mask of the value's shape is 1."""
+"""Counts the people in whose rows a mask of the value's shape is 1."""
 
 
 def guard_rows(x: Fixed, layout: Layout, guard: Guard, *, is_chosen: bool = True) -> Guard:
@@ -114,7 +126,8 @@ class Suppression:
     """Derives the guards of a study's steps, for this minimum number of rows. A study has all `rules`, but a preview
     applies one at a time to find out which of them hides a result."""
 
-    def __init__(self, min_rows: int, rules: Collection[Rule]) -> None:
+    def __init__(self, min_rows: int, rules: Collection[Rule], people: People) -> None:
+        self._people = people
         self._min_rows = min_rows
         self._rules = rules
         self._sources: dict[Fixed, Fixed] = {}
@@ -135,7 +148,7 @@ class Suppression:
         elif name in SUMS:
             is_known = x.gate.low == x.gate.high and not layout.row_axes  # as the missing cells of a complete column
             guard = Guard() if is_known else self._sum(step, given, layout)
-        elif name == "join":
+        elif name in JOINS:
             return self._join(given, results, layout)
         elif name == "groups":
             guard = Guard(doubts=_collapse(_collect_doubts(given)))
@@ -150,6 +163,10 @@ class Suppression:
         if len(sources) == 1:
             self._sources[x] = sources.pop()
 
+    def _counter(self, layout: Layout) -> _Count:
+        (axis,) = layout.row_axes
+        return partial(self._people.count, layout.tables, axis=axis)
+
     def _doubt(self, rule: Rule, count: Fixed, least: int = 0) -> Iterator[Fixed]:
         least = max(least, self._min_rows)
         if rule in self._rules and count.gate.low < least:
@@ -162,17 +179,18 @@ class Suppression:
             holding = count(mask * holds)
             yield from self._doubt(Rule.CONDITION, holding)
             if is_chosen and Rule.CONDITION in self._rules:
-                yield self._is_few(count(mask) - holding)
+                # One person can have rows of both kinds.
+                yield self._is_few(count(mask) - holding if self._people.are_rows else count(mask * (1 - holds)))
 
     def _retire(self, value: Guarded) -> tuple[Fixed, ...]:
         """Check the conditions of a value at once, because they cannot be followed through the next step."""
         guard = value.guard
         if not guard.all_conditions:
             return ()
-        (axis,) = value.layout.row_axes
+        count = self._counter(value.layout)
         every_row = _mask_of(value._replace(guard=Guard()))
-        found = [*self._check(_mask_of(value), guard.conditions, lambda mask: mask.sum(axis))]
-        found += self._check(every_row, filter(None, [guard.support]), lambda mask: mask.sum(axis))
+        found = [*self._check(_mask_of(value), guard.conditions, count)]
+        found += self._check(every_row, filter(None, [guard.support]), count)
         return _collapse(found)
 
     def _retire_all(self, given: Sequence[Guarded]) -> Guard:
@@ -229,12 +247,17 @@ class Suppression:
             totals = (doubt.sum(step.attributes[0]) if doubt.shape else doubt for doubt in given[0].guard.doubts)
             return Guard(doubts=tuple(totals))
         masks = [*map(_mask_of, given)]
+        rows = next(one.layout for one in given if one.layout.row_axes)
         doubts = [*_collapse(_collect_doubts(given))]
         for at, one in enumerate(given):
 
             def count(mask: Fixed, at: int = at) -> Fixed:
                 first, *others = (mask if other == at else own for other, own in enumerate(masks))
-                return first.step(step.operation, *others, attributes=step.attributes)  # type: ignore[arg-type]
+                if not self._people.repeat_in(rows.tables):
+                    return first.step(step.operation, *others, attributes=step.attributes)  # type: ignore[arg-type]
+                if step.operation == "matmul":
+                    return self._people.count_pairs(rows.tables, first, *others)
+                return self._counter(rows)(math.prod(others, start=first))
 
             doubts += self._doubt(Rule.ROWS, count(masks[at]))
             doubts += self._check(masks[at], one.guard.conditions, count)
@@ -251,14 +274,14 @@ class Suppression:
             guards.append(guard_rows(x, layout, guard, is_chosen=not _is_about_gaps(before)))
         return guards
 
-    def _check_overlaps(self, keep: Fixed, covariates: Sequence[Guarded]) -> Iterator[Fixed]:
+    def _check_overlaps(self, keep: Fixed, covariates: Sequence[Guarded], tables: Sequence[int]) -> Iterator[Fixed]:
         """A model opens the sum of the product of each two covariates, which rests on the rows where neither is 0."""
         supports = [one.guard.support.holds for one in covariates if one.guard.support]
         if supports[1:] and Rule.OVERLAP in self._rules:
             matrix = stack_columns(supports)
-            yield self._is_few((matrix * keep.as_column()).transpose() @ matrix)
+            yield self._is_few(self._people.count_pairs(tables, (matrix * keep.as_column()).transpose(), matrix))
 
-    def _check_references(self, keep: Fixed, covariates: Sequence[Guarded]) -> Iterator[Fixed]:
+    def _check_references(self, keep: Fixed, covariates: Sequence[Guarded], count: _Count) -> Iterator[Fixed]:
         """The intercept describes the rows in which all indicators of a column are 0, which are its reference."""
         by_column: dict[Fixed, list[Fixed]] = {}
         for x, _, guard in covariates:
@@ -266,7 +289,7 @@ class Suppression:
                 by_column.setdefault(self._sources.get(x, x), []).append(x)
         for indicators in by_column.values():
             if indicators[1:] and Rule.REFERENCE in self._rules:
-                yield self._is_few(math.prod((1 - x for x in indicators), start=keep).sum())
+                yield self._is_few(count(math.prod((1 - x for x in indicators), start=keep)))
 
     def _is_few(self, count: Fixed) -> Fixed:
         """Return whether a count is below the minimum, but not 0."""
@@ -274,7 +297,11 @@ class Suppression:
 
     def _summarize(self, step: OutlineStep, given: Sequence[Guarded], results: Sequence[Fixed]) -> list[Guard]:
         """Guard a routine whose first operand is a mask, or a matrix of them. Its doubts are by group."""
-        name, masks = step.operation, given[0].x
+        name, masks = name_analysis(step.operation), given[0].x
+        tables = next(one.layout.tables for one in given if one.layout.row_axes)
+        count = partial(self._people.count, tables)
+        # The routines count risk sets and events in rows. So many rows cannot belong to too few people.
+        rows_min = (self._min_rows - 1) * self._people.find_rows_max(tables) + 1
         covariates = given[len(MODEL_OPERANDS[name]) :] if name in MODEL_OPERANDS else ()
         coefficients = len(covariates)
         if name in ("logistic", "poisson"):
@@ -287,23 +314,23 @@ class Suppression:
             masks = keep_observed(masks, time, entry)
             # With late entries a risk set can grow, and an early event among few rows is a factor of all later values.
             if Rule.RISK_SET in self._rules:
-                doubts.append(count_sparse_events(masks, time, event, entry, step.attributes, self._min_rows))
+                doubts.append(count_sparse_events(masks, time, event, entry, step.attributes, rows_min))
         least = ROWS_PER_COEFFICIENT * coefficients
         message = f"a regression with {coefficients} coefficients needs {least} rows, so it would always be suppressed"
         require(masks.shape[0] >= least, message, "use fewer covariates, or more rows")
-        doubts += self._doubt(Rule.COEFFICIENTS if coefficients else Rule.ROWS, masks.sum(), least)
+        doubts += self._doubt(Rule.COEFFICIENTS if coefficients else Rule.ROWS, count(masks), least)
         # Strata may be small, as with matched pairs. The events that remain informative are counted instead.
         for one in [*given[1:3], *covariates] if name == "cox" else given[1:]:
             conditions = one.guard.all_conditions if one.x.gate.low < one.x.gate.high else ()
             aligned = [
                 c._replace(holds=c.holds.reshape(*c.holds.shape, *[1] * (len(masks.shape) - 1))) for c in conditions
             ]
-            doubts += self._check(masks, aligned, Fixed.sum)
+            doubts += self._check(masks, aligned, count)
         inherited = _collapse(_collect_doubts(given))
-        doubts += self._check_overlaps(masks, covariates)
-        doubts += self._check_references(masks, covariates)
+        doubts += self._check_overlaps(masks, covariates, tables)
+        doubts += self._check_references(masks, covariates, count)
         if name in ("kaplan_meier", "cox"):
-            doubts += self._doubt(Rule.EVENTS if name == "cox" else Rule.RISK_SET, results[-1])
+            doubts += self._doubt(Rule.EVENTS if name == "cox" else Rule.RISK_SET, results[-1], rows_min)
         if name not in ("quantiles", "kaplan_meier"):
             return [Guard(doubts=(*inherited, *_collapse(doubts)))] * len(results)
         return [Guard(doubts=(*inherited, *(doubt.broadcast(*x.shape) for doubt in doubts))) for x in results]

@@ -61,6 +61,11 @@ def rescale(x: Scaled, places: int) -> Scaled:
 
 def coarse(x: Scaled) -> Scaled:
     """Round `x` if the recording rounds. A range below 1 keeps its significant bits, as a large factor may follow."""
+    return x if x.at in x.recording.fitted else _coarse_term(x)
+
+
+def _coarse_term(x: Scaled) -> Scaled:
+    """Round even a fitted coefficient, because it is only added to rows."""
     bits = x.recording.fraction_bits
     rounded = x if bits is None else drop_bits(x, min(_bits_finer(x.unit, bits), x.gate.bits - 1 - bits))
     for sizes in () if rounded is x else _input_sizes(x):
@@ -108,7 +113,8 @@ def aligned(*values: Scaled) -> list[Scaled]:
         if _bits_finer(_common_unit(arrays), bits) >= 0:
             unit = _common_unit(arrays)  # fine enough that scalars can be rounded to it
         if _bits_finer(unit, 2 * bits) > 2 * DROPPED_BITS_MIN and any(x.unit != unit for x in arrays):
-            values = tuple(map(coarse, values))
+            has_rows = any(x.gate.secret and x.at not in x.recording.fitted for x in values)
+            values = tuple(map(_coarse_term if has_rows else coarse, values))
             unit = max(_common_unit(values), _near_unit(values, bits))
     kind = widest(*(x.kind for x in values))
     return [_in_unit(x, unit).read_as(kind, unit) for x in values]

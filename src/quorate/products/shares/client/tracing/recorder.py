@@ -6,23 +6,32 @@ import contextlib
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from fractions import Fraction
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 
 from quorate.errors import BadPlan
 from quorate.model.job_parts import mpc_plan as plans
 from quorate.model.job_parts.mpc_plan import Plan, PlanConstant, PlanInput, PlanOperation, PlanStep
-from quorate.model.shares.study_outline import OutlineStep, StudyOutline
+from quorate.model.shares.study_outline import EDITION, OutlineStep, StudyOutline
 from quorate.mpc.plans.arrays import constant_of, moved
 from quorate.mpc.plans.checker import GateList
 from quorate.mpc.plans.circuit import MOVES, Gate
 
-RECORDED_STEPS_MAX = 4 * plans.STEPS_MAX
+RECORDED_STEPS_MAX = 2 * plans.PACKED_STEPS_MAX
 """Steps that no output needs are left out in the end, so more are recorded than a plan may have."""
+_OWNER_STEPS = 2  # a study adds these, to count its owners
 _WORD_BITS = 62
 _WHOLE_ARRAYS = "operate on whole arrays instead of looping over their elements"
-_FEWER_STEPS = f"{_WHOLE_ARRAYS}, and give each logistic, Poisson or Cox regression a job of its own"
+_FEWER_STEPS = f"{_WHOLE_ARRAYS}, and fit at most ten regressions in one job"
+
+
+class RecordedOutline(NamedTuple):
+    """An outline, the arrays of its inputs, and for each of its values the gate of the recording."""
+
+    outline: StudyOutline
+    arrays: tuple[Any, ...]
+    gates: tuple[int, ...]
 
 
 class Recording:
@@ -44,6 +53,9 @@ class Recording:
         """The gates whose values have a random error."""
         self.approximate: set[int] = set()
         """Those of them that come from a function such as the logarithm, and are compared with a tolerance."""
+        self.fitted: set[int] = set()
+        """The gates that depend on no secret but fitted coefficients. Their accuracy is checked, so they must not be
+        rounded to make room."""
 
     def input(self, integers: Any, low: int, high: int) -> int:
         stated = PlanInput(integers.shape, max(low, -(2**63)), min(high, 2**63 - 1))
@@ -71,7 +83,7 @@ class Recording:
             if len(self.steps) >= RECORDED_STEPS_MAX:
                 raise BadPlan(
                     "the computation has too many steps to run on secret shares",
-                    limit=str(plans.STEPS_MAX),
+                    limit=str(plans.PACKED_STEPS_MAX),
                     fix=_WHOLE_ARRAYS,
                 )
             _require_few(len(operands), plans.OPERANDS_MAX, "operands in one step")
@@ -80,6 +92,8 @@ class Recording:
             for marked in () if operation in ("less", "equal", "rank") else (self.rounded, self.approximate):
                 if not marked.isdisjoint(operands) or (operation == "shift" and marked is self.rounded):
                     marked.add(at)
+            if self.gates[at].secret and all(one in self.fitted or not self.gates[one].secret for one in operands):
+                self.fitted.add(at)
         if not self._is_in_routine:
             self._outer_steps.append((OutlineStep(operation, step.operands, step.attributes), [self._known[step]]))
         return self._known[step]
@@ -95,10 +109,10 @@ class Recording:
             self._is_in_routine = False
         self._outer_steps.append((OutlineStep(name, tuple(operands), tuple(map(int, attributes))), results))
 
-    def outline(self, outputs: Sequence[int], min_rows: int) -> tuple[StudyOutline, tuple[Any, ...]]:
-        """Return the outline of a study that opens these gates, and the arrays of the inputs that it uses."""
+    def outline(self, outputs: Sequence[int], min_rows: int, kept_inputs: Sequence[int]) -> RecordedOutline:
+        """Return the outline of a study that opens these gates. It has the `kept_inputs` even if it needs none."""
         makers = {at: index for index, (_, results) in reversed([*enumerate(self._outer_steps)]) for at in results}
-        needed = set(outputs)
+        needed = {*outputs, *kept_inputs}
         kept = []
         for index, (step, results) in reversed([*enumerate(self._outer_steps)]):
             if any(at in needed and makers[at] == index for at in results):
@@ -116,8 +130,9 @@ class Recording:
             ),
             tuple(numbers[at] for at in outputs),
             min_rows,
+            EDITION,
         )
-        return outline, tuple(self._inputs[at][1] for at in inputs)
+        return RecordedOutline(outline, tuple(self._inputs[at][1] for at in inputs), tuple(order))
 
     def input_sizes(self, at: int) -> list[Any]:
         """Return the absolute values, in gate `at`'s unit, of each input that it only rearranges, scales or rounds.
@@ -141,14 +156,15 @@ class Recording:
                 factors[gate.operands[0]] = factor * other.low
         return found
 
-    def plan(self, outputs: Sequence[int]) -> tuple[Plan, tuple[Any, ...]]:
-        """Return the plan and its input arrays. An input that no output needs never leaves this machine."""
-        needed = set(outputs)
+    def plan(self, outputs: Sequence[int], kept_inputs: Sequence[int] = ()) -> tuple[Plan, tuple[Any, ...]]:
+        """Return the plan and its input arrays. An input that is neither needed nor kept never leaves this machine."""
+        needed = {*outputs, *kept_inputs}
         for at, step in reversed(self.steps.items()):
             if at in needed:
                 needed.update(step.operands)
         inputs, constants, steps = (sorted(needed & set(of)) for of in (self._inputs, self._constants, self.steps))
-        _require_few(max(len(steps), len(constants)), plans.STEPS_MAX, "steps", _FEWER_STEPS)
+        _require_few(len(steps), plans.PACKED_STEPS_MAX - _OWNER_STEPS, "steps", _FEWER_STEPS)
+        _require_few(len(constants), plans.STEPS_MAX, "public values")
         _require_few(len(inputs), plans.INPUTS_MAX, "secret inputs")
         _require_few(len(outputs), plans.OUTPUTS_MAX, "results")
         numbers = {at: number for number, at in enumerate(inputs + constants + steps)}
@@ -158,6 +174,7 @@ class Recording:
             tuple(self._constants[at] for at in constants),
             tuple(PlanStep(s.operation, tuple(numbers[at] for at in s.operands), s.attributes) for s in kept),
             tuple(numbers[at] for at in outputs),
+            is_packed=len(steps) > plans.STEPS_MAX,
         )
         return plan, tuple(self._inputs[at][1] for at in inputs)
 

@@ -90,6 +90,22 @@ class Tracing:
     """The known ranges of some steps of the client, for the case that they are promoted."""
     checks: dict[int, ClientStep] = field(default_factory=dict)
     """The steps that end the job with an error if a secret is 1, by the gate of that secret."""
+    defaults: dict[int, Any] = field(default_factory=dict)
+    """The default of each parameter, which may declare a table, by the identity of the argument."""
+    person_keys: list[int] = field(default_factory=list)
+    """The inputs by which a study counts people. It needs them even if no result does."""
+    noise: Mapping[int, Any] | None = None
+    """In a study with noise, the variance that is added to the integers of each sum, by its gate."""
+
+    def find_variance(self, x: Any) -> Any:
+        """Return the variance of the noise in each integer of a sum over rows. It is 0 for a public number."""
+        if not isinstance(x, Secret) or not isinstance(x.value, Scaled):
+            return 0.0
+        at, variances = x.value.at, self.noise or {}
+        while at not in variances and (step := self.recording.steps.get(at)) and step.operation == "reshape":
+            at = step.operands[0]
+        found = np.asarray(variances.get(at, 0), float)
+        return found if found.ndim else float(found)
 
     def has_rows(self, x: Secret) -> bool:
         """Return whether x has a value for each row, which the client should not get just to summarize it."""

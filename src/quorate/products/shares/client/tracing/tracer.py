@@ -66,6 +66,8 @@ class Traced:
     """Warnings about lines of the function at which pandas would give a different result."""
     outline: StudyOutline | None = field(default=None, repr=False)
     """The outline of a study. `arrays` and `finish` then belong to the plan that is built from it."""
+    outline_gates: tuple[int, ...] = field(default=(), repr=False)
+    """For each value of the outline, its number in the recording."""
 
 
 class SecretTable(LikeAnArray, Mapping[str, Any]):
@@ -122,6 +124,8 @@ class TraceOptions(NamedTuple):
     """For `style="pandas"`: turns a table into one with the meaning of pandas, and returns anything else unchanged."""
     min_rows: int = 0
     study_rows: int = 0
+    noise: Mapping[int, Any] | None = None
+    """For a study with noise: the variance of each sum by its gate, as far as that is known."""
 
 
 def trace(
@@ -270,7 +274,8 @@ def _trace_until_fit(function: Callable[..., Any], call: inspect.BoundArguments,
 def _trace_once(
     function: Callable[..., Any], call: inspect.BoundArguments, options: TraceOptions, fraction_bits: int | None
 ) -> Traced:
-    tracing = Tracing(Recording(fraction_bits), promote, options.study_rows)
+    tracing = Tracing(Recording(fraction_bits), promote, options.study_rows, noise=options.noise)
+    tracing.defaults = {id(value): call.signature.parameters[name].default for name, value in call.arguments.items()}
     before = TRACING.set(tracing)
     try:
         arguments, keywords = mapped((call.args, call.kwargs), lambda value: _stand_in(value, options.open_frame))
@@ -279,9 +284,11 @@ def _trace_once(
         TRACING.reset(before)
     outputs, finish = _build_finish(tracing, result)
     plan, arrays = tracing.recording.plan(outputs)
-    outline = None
+    outline, gates = None, tuple[int, ...]()
     if options.min_rows:
-        outline, arrays = tracing.recording.outline(outputs, options.min_rows)
+        for at in outputs:  # A study opens 2 x + 1. If that overflows, the function is traced again with rounding.
+            tracing.recording.step("add", (at, at))
+        outline, arrays, gates = tracing.recording.outline(outputs, options.min_rows, tracing.person_keys)
     try:
         encode(plan)
     except MalformedBytes as error:
@@ -290,7 +297,7 @@ def _trace_once(
             limit=error.limit,
             fix="pass the largest as a secret",
         ) from None
-    return Traced(plan, arrays, finish, fraction_bits is None, tuple(tracing.warnings), outline)
+    return Traced(plan, arrays, finish, fraction_bits is None, tuple(tracing.warnings), outline, gates)
 
 
 def _list_values(nested: Any) -> list[Scaled | ClientStep]:

@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from fractions import Fraction
 from typing import NamedTuple
@@ -27,6 +28,7 @@ from quorate.products.shares.client.tracing.routines.sorted_rows import LaterRow
 
 _MEAN_POINT = 28
 """A fitted mean is multiplied by its weight, and so is its rounding error, which matters for rare events."""
+_LINEAR_ITERATIONS = 3
 _COX_SCORE_MAX = 8
 _RISK_MIN = Fraction(1, 256)
 _HAZARD_MAX = 256
@@ -38,12 +40,36 @@ def sum_cross_products(keep: Fixed, columns: Sequence[Fixed]) -> Fixed:
     return (x * keep.as_column()).transpose() @ x
 
 
-def _solve(problem: Problem, covariates: Covariates, keep: Fixed, iterations: int) -> list[Fixed]:
-    """Fit the model, and return what the client needs. The last result is 1 if a value had to be clamped."""
+class Solution(NamedTuple):
+    """A fitted model. `opened` is what the client needs for its table, and ends with 1 if a value had to be clamped.
+    `score` is the linear score of each row, as a column."""
+
+    opened: list[Fixed]
+    coefficients: Fixed
+    covariates: Covariates
+    score: Fixed
+
+
+def _solve(problem: Problem, covariates: Covariates, keep: Fixed, iterations: int) -> Solution:
     coefficients, (gradient, information), limits = newton.fit(problem, iterations)
     is_clamped = keep.constant(0).less(limits.count_exceeded(covariates.outliers))
     _, centres, scales, whitening, _ = covariates
-    return [coefficients, gradient, information, centres, scales, whitening, is_clamped]
+    opened = [coefficients, gradient, information, centres, scales, whitening, is_clamped]
+    return Solution(opened, coefficients, covariates, (problem.design @ coefficients).round(newton.SCORE_POINT))
+
+
+def fit_linear(keep: Fixed, outcome: Fixed, columns: Sequence[Fixed]) -> Solution:
+    """Solve least squares on shares. That is needed only if the operators compute with the coefficients."""
+    covariates = newton.standardize(columns, keep)
+    design = concatenate([keep.as_column(), covariates.matrix], 1)
+    target = outcome.round(newton.SCORE_POINT).as_column()
+    start = keep.constant(np.zeros((design.shape[1], 1), int), newton.COEFFICIENT_POINT)
+
+    def differentiate(score: Fixed) -> RowTerms:
+        return RowTerms(target - score, keep.as_column(), Limits())
+
+    size = 4 * keep.gate.size * math.ceil(outcome.high + 1)
+    return _solve(Problem(design, differentiate, start, size, None), covariates, keep, _LINEAR_ITERATIONS)
 
 
 def _log_of_total(x: Fixed, keep: Fixed) -> Fixed:
@@ -63,6 +89,12 @@ class Outcome(NamedTuple):
     totals: Fixed
     weights: Fixed
 
+    @property
+    def score_max(self) -> int:
+        """The largest score that a Poisson regression of these counts needs."""
+        count_max = self.totals.gate.high // max(self.weights.gate.high, 1)
+        return min(count_max.bit_length() * 7 // 10 + 2, EXP_ARGUMENT_MAX)
+
     def weigh(self, fitted: Fixed, variances: Fixed, limits: Limits) -> RowTerms:
         """Return the terms of the derivatives, from the mean and the variance of one observation of each row."""
         if (self.weights.gate.low, self.weights.gate.high) != (1, 1):
@@ -70,7 +102,7 @@ class Outcome(NamedTuple):
         return RowTerms(self.totals.as_column() - fitted, variances, limits)
 
 
-def fit_logistic(keep: Fixed, outcome: Outcome, columns: Sequence[Fixed], iterations: int) -> list[Fixed]:
+def fit_logistic(keep: Fixed, outcome: Outcome, columns: Sequence[Fixed], iterations: int) -> Solution:
     covariates = newton.standardize(columns, keep)
     design = concatenate([keep.as_column(), covariates.matrix], 1)
 
@@ -85,17 +117,15 @@ def fit_logistic(keep: Fixed, outcome: Outcome, columns: Sequence[Fixed], iterat
     return _solve(Problem(design, differentiate, start, size, None), covariates, keep, iterations)
 
 
-def fit_poisson(keep: Fixed, outcome: Outcome, offset: Fixed, columns: Sequence[Fixed], iterations: int) -> list[Fixed]:
+def fit_poisson(keep: Fixed, outcome: Outcome, offset: Fixed, columns: Sequence[Fixed], iterations: int) -> Solution:
     covariates = newton.standardize(columns, keep)
     design = concatenate([keep.as_column(), covariates.matrix], 1)
     totals, weights = outcome
-    count_max = totals.gate.high // max(weights.gate.high, 1)
-    score_max = min(count_max.bit_length() * 7 // 10 + 2, EXP_ARGUMENT_MAX)
 
     def differentiate(score: Fixed) -> RowTerms:
         limits = Limits()
         score = (score + (offset * keep).as_column()).at_least(-EXP_ARGUMENT_MAX)
-        fitted = exp(limits.clamp(score, -EXP_ARGUMENT_MAX, score_max)).round(_MEAN_POINT)
+        fitted = exp(limits.clamp(score, -EXP_ARGUMENT_MAX, outcome.score_max)).round(_MEAN_POINT)
         return outcome.weigh(fitted, fitted, limits)
 
     mean_offset = divide((offset * keep).sum(), keep.sum().at_least(1)).round(newton.COEFFICIENT_POINT)
@@ -117,7 +147,7 @@ class FollowUp(NamedTuple):
     strata: Fixed
 
 
-class _CoxLikelihood:
+class CoxLikelihood:
     """The partial likelihood of Cox regression.
 
     With Efron's method, the l-th of d tied events leaves the fraction l / d of all of them out of its risk set. With
@@ -127,6 +157,8 @@ class _CoxLikelihood:
     def __init__(self, keep: Fixed, follow_up: FollowUp, columns: Sequence[Fixed], *, is_efron: bool) -> None:
         time, event, strata = follow_up
         is_stratified = strata.gate.low < strata.gate.high
+        self._rows_kept = keep
+        self._total_max = 64 * keep.gate.size
         self._keep = keep.as_column()
         self._event = (event * keep).as_column()
         self._later = order_by_time(time, event, strata if is_stratified else None)
@@ -153,13 +185,27 @@ class _CoxLikelihood:
             return sums.inclusive
         return sums.inclusive - multiply_rounded(sums.inclusive - sums.strict, self._fraction, x.point)
 
-    def differentiate(self, score: Fixed) -> RowTerms:
-        design, event, limits = self.covariates.matrix, self._event, Limits()
-        total_max = 64 * design.shape[0]
+    def _find_risks(self, score: Fixed, limits: Limits) -> tuple[Fixed, Fixed, Fixed]:
+        """Return the clamped score, the risk of each row, and for each event the total of its risk set."""
         score = limits.clamp(score.at_least(-EXP_ARGUMENT_MAX), -EXP_ARGUMENT_MAX, _COX_SCORE_MAX)
         risk = exp(score).round(22) * self._keep
-        total = event.select(self._sum_at_risk(risk), 1).round(min(22, 33 - total_max.bit_length()))
-        inverse = reciprocal(limits.clamp(total, _RISK_MIN, total_max)).round(26) * event
+        total = self._event.select(self._sum_at_risk(risk), 1).round(min(22, 33 - self._total_max.bit_length()))
+        return score, risk, limits.clamp(total, _RISK_MIN, self._total_max)
+
+    def compute_logarithm(self, score: Fixed) -> Fixed:
+        score, _, total = self._find_risks(score, Limits())
+        return ((score - log(total)) * self._event).sum_all()
+
+    def fit(self, iterations: int) -> Solution:
+        keep, design = self._rows_kept, self.covariates.matrix
+        start = keep.constant(np.zeros((design.shape[1], 1), int), newton.COEFFICIENT_POINT)
+        problem = Problem(design, self.differentiate, start, 8 * keep.gate.size, keep)
+        return _solve(problem, self.covariates, keep, iterations)
+
+    def differentiate(self, score: Fixed) -> RowTerms:
+        design, event, limits, total_max = self.covariates.matrix, self._event, Limits(), self._total_max
+        _, risk, total = self._find_risks(score, limits)
+        inverse = reciprocal(total).round(26) * event
         weighted = self._sum_at_risk(multiply_rounded(design, risk, 14) * self._keep) * event
         means = multiply_rounded(limits.clamp(weighted, -total_max, total_max), inverse, 16)
         means = means.clamp(-newton.DEVIATIONS_MAX, newton.DEVIATIONS_MAX)
@@ -167,16 +213,3 @@ class _CoxLikelihood:
         baseline = limits.clamp(self._later.spread(left_out, inverse - left_out), -1, _HAZARD_MAX)
         hazard = limits.clamp(multiply_rounded(baseline, risk, 22), -1, _HAZARD_MAX)
         return RowTerms(event - hazard, hazard, limits, means)
-
-
-def fit_cox(keep: Fixed, follow_up: FollowUp, columns: Sequence[Fixed], options: Sequence[int]) -> list[Fixed]:
-    """`options` are the number of iterations, and 1 for Efron's method or 0 for Breslow's.
-
-    A further last result counts the events on which the fit rests. It serves the suppression, and is not opened.
-    """
-    iterations, is_efron = options
-    likelihood = _CoxLikelihood(keep, follow_up, columns, is_efron=bool(is_efron))
-    covariates = likelihood.covariates
-    start = keep.constant(np.zeros((len(columns), 1), int), newton.COEFFICIENT_POINT)
-    problem = Problem(covariates.matrix, likelihood.differentiate, start, 8 * keep.gate.size, keep)
-    return [*_solve(problem, covariates, keep, iterations), likelihood.informative_events]

@@ -1,4 +1,4 @@
-"""The routines on rows that need a sort: the join, quantiles and ranks. Also the masks of groups.
+"""The routines on rows that need a sort: the joins, quantiles and ranks. Also the masks of groups.
 
 A filtered table keeps all its rows, and a secret column `keep` of 0 and 1, so that its size stays hidden. `masks` has
 one such column for each group.
@@ -64,6 +64,77 @@ def join(left_keys: Fixed, right_keys: Fixed, columns: Sequence[Fixed]) -> list[
     for x in columns:
         previous = concatenate([x, _fill(x, lefts, x.gate.low)]).permute(positions).rows(0, gaps)
         found.append(move_to_left(is_match.select(previous, x.gate.low)))
+    return found
+
+
+class KeyRuns:
+    """Rows in a stable sort by their keys. A *run* has the rows of one key, and `is_first` marks where it begins."""
+
+    def __init__(self, keys: Fixed) -> None:
+        self._rows = keys.shape[0]
+        self.positions = keys.step("rank")
+        ordered = keys.permute(self.positions)
+        self.is_first = 1 - self.match_earlier(ordered, 1)
+        self._firsts_to_front = (1 - self.is_first).step("rank")
+
+    def delay(self, x: Fixed, distance: int) -> Fixed:
+        """Return for each row the value of the row that many places before it, or 0."""
+        return concatenate([_fill(x, distance), x.rows(0, self._rows - distance)])
+
+    def match_earlier(self, ascending: Fixed, distance: int) -> Fixed:
+        """Return whether each row has the same value as the row that many places before it."""
+        count = self._rows - distance
+        is_equal = (ascending.rows(distance, count) - ascending.rows(0, count)).less(1)
+        return concatenate([_fill(is_equal, distance), is_equal])
+
+    def spread_first(self, x: Fixed) -> Fixed:
+        """Give each sorted row the value of the first row of its run. The result's proved range is too wide."""
+        firsts = x.permute(self._firsts_to_front)
+        changes = (firsts - self.delay(firsts, 1)).permute(self._firsts_to_front, is_inverse=True)
+        return (changes * self.is_first).cumsum()
+
+    def count_keys(self, masks: Fixed) -> Fixed:
+        """Count the different keys among the unsorted rows of each mask. The first axis runs over the rows."""
+        later = masks.permute(self.positions).reverse().cumsum().reverse()
+        is_first = self.is_first.reshape(self._rows, *[1] * (len(masks.shape) - 1))
+        from_run = (later * is_first).permute(self._firsts_to_front).reverse()
+        return self.delay(from_run, 1).less(from_run).sum()
+
+
+def look_up(left_keys: Fixed, right_keys: Fixed, columns: Sequence[Fixed], limits: Sequence[int]) -> list[Fixed]:
+    """Return the same as `join`, for left keys that may repeat.
+
+    The left rows come from one or more tables. `limits` has two numbers for each: its rows, and the most rows that one
+    key may have in it. Any further row of that key gets no match. Of right rows with one key, only the first is used.
+    The first result says whether either has happened.
+    """
+    lefts, rights = left_keys.shape[0], right_keys.shape[0]
+    require(sum(limits[::2]) == lefts and min(limits) > 0, "the limits of a join do not fit its rows")
+    runs = KeyRuns(concatenate([right_keys, left_keys]))
+
+    def mark(first: int, count: int) -> Fixed:
+        sizes = first, count, lefts + rights - first - count
+        parts = [_fill(left_keys, size, at % 2) for at, size in enumerate(sizes) if size]
+        return concatenate(parts).permute(runs.positions)
+
+    def move_to_left(x: Fixed) -> Fixed:
+        return x.permute(runs.positions, is_inverse=True).rows(rights, lefts)
+
+    is_right = mark(0, rights)
+    is_excess = is_right * (1 - runs.is_first)
+    first = rights
+    for rows, limit in zip(limits[::2], limits[1::2], strict=True):
+        if limit < rows:  # The sort is stable, so the rows of one table are adjacent within a run.
+            is_own = mark(first, rows)
+            is_late = runs.match_earlier(runs.is_first.cumsum(), limit) * (is_own * runs.delay(is_own, limit))
+            is_excess = is_late.select(1, is_excess)
+        first += rows
+    is_match = move_to_left((1 - runs.spread_first(is_right).less(1)) * (1 - is_excess))
+    found = [left_keys.constant(0).less(is_excess.sum()), is_match]
+    for x in columns:
+        ordered = concatenate([x - x.gate.low, _fill(x, lefts)]).permute(runs.positions)
+        offsets = move_to_left(runs.spread_first(ordered)).clamp(0, x.gate.high - x.gate.low)
+        found.append(offsets * is_match + x.gate.low)
     return found
 
 
