@@ -3355,12 +3355,17 @@ func (Propose) ValueNoun() string { return "propose" }
 
 // An input column. The plan computes with its values times 10^`places`, or with indexes into `categories`. With the
 // `role` "optional", a missing cell is the lowest number of its range. The "presence" of that column is 1 for each
-// cell that is not missing, and 0 for the others. An "identifier" is a keyed digest of the cell's text.
+// cell that is not missing, and 0 for the others. An "identifier" is a keyed digest of the cell's text. An input of
+// "noise" is no column of the table, and the owner's software draws it. A column that `is_date` has the days since 1
+// January 1970. If `rows_max` is set, the column identifies the people of its table, each of whom has at most that
+// many rows.
 type ProposedColumn struct {
 	Name       string   `json:"name"`
 	Places     int64    `json:"places"`
 	Categories []string `json:"categories"`
 	Role       string   `json:"role"`
+	IsDate     bool     `json:"is_date"`
+	RowsMax    int64    `json:"rows_max"`
 }
 
 // A ledger event with a proof that it is in the log. The network decides how many ledger keys must have signed the
@@ -4572,13 +4577,21 @@ type StreamEvent struct {
 
 func (StreamEvent) ValueNoun() string { return "stream_event" }
 
+// Each of these `owners` adds the noise that gives its own table differential privacy.
+type StudyNoise struct {
+	EpsilonMilli int64    `json:"epsilon_milli"`
+	Owners       []string `json:"owners"`
+}
+
 // Values are numbered: first the owners' columns, then the constants, then the results of each step. An element of an
-// output is suppressed if it rests on fewer than `min_rows` rows.
+// output is suppressed if it rests on fewer than `min_rows` rows, except in a study with `noise`.
 type StudyOutline struct {
 	Constants []PlanConstant `json:"constants"`
 	Steps     []OutlineStep  `json:"steps"`
 	Outputs   []int64        `json:"outputs"`
 	MinRows   int64          `json:"min_rows"`
+	Edition   int64          `json:"edition"`
+	Noise     *StudyNoise    `json:"noise"`
 }
 
 // Jobs to submit. The node saves all of them or none. `blobs` has small programs and inputs that the node lacks. The

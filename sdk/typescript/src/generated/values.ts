@@ -3741,13 +3741,18 @@ export interface Propose {
 /**
  * An input column. The plan computes with its values times 10^`places`, or with indexes into `categories`. With the
  * `role` "optional", a missing cell is the lowest number of its range. The "presence" of that column is 1 for each
- * cell that is not missing, and 0 for the others. An "identifier" is a keyed digest of the cell's text.
+ * cell that is not missing, and 0 for the others. An "identifier" is a keyed digest of the cell's text. An input of
+ * "noise" is no column of the table, and the owner's software draws it. A column that `is_date` has the days since 1
+ * January 1970. If `rows_max` is set, the column identifies the people of its table, each of whom has at most that
+ * many rows.
  */
 export interface ProposedColumn {
   readonly name: string;
   readonly places: number;
   readonly categories: ReadonlyArray<string>;
-  readonly role?: "" | "identifier" | "optional" | "presence";
+  readonly role?: "" | "identifier" | "noise" | "optional" | "presence";
+  readonly is_date?: boolean;
+  readonly rows_max?: bigint;
 }
 
 /**
@@ -5088,14 +5093,24 @@ export interface StreamEvent {
 }
 
 /**
+ * Each of these `owners` adds the noise that gives its own table differential privacy.
+ */
+export interface StudyNoise {
+  readonly epsilon_milli: number;
+  readonly owners: ReadonlyArray<string>;
+}
+
+/**
  * Values are numbered: first the owners' columns, then the constants, then the results of each step. An element of an
- * output is suppressed if it rests on fewer than `min_rows` rows.
+ * output is suppressed if it rests on fewer than `min_rows` rows, except in a study with `noise`.
  */
 export interface StudyOutline {
   readonly constants: ReadonlyArray<PlanConstant>;
   readonly steps: ReadonlyArray<OutlineStep>;
   readonly outputs: ReadonlyArray<bigint>;
   readonly min_rows: number;
+  readonly edition?: number;
+  readonly noise?: StudyNoise | null;
 }
 
 /**
