@@ -19,7 +19,7 @@ mod notes;
 
 use p3_field::PrimeCharacteristicRing;
 
-use crate::machine::{self, CLASSES, Call, Claim, HIDDEN_ROWS_MAX, Program};
+use crate::machine::{self, CLASSES, Call, Claim, Program};
 use crate::rules::{F, Placed, Setup, Table, Trace};
 use crate::system;
 use fields::{Fields, No, cells, joined, unreadable};
@@ -108,5 +108,5 @@ fn soundness() -> Vec<i64> {
         [rows as i64, hidden.into(), system::soundness_bits(&Setup { tables, hidden }) as i64]
     };
     let classes = [false, true].into_iter().flat_map(|hidden| CLASSES.map(|rows| (rows, hidden)));
-    classes.filter(|&(rows, hidden)| !hidden || rows <= HIDDEN_ROWS_MAX).flat_map(row).collect()
+    classes.flat_map(row).collect()
 }

@@ -44,6 +44,17 @@ pub enum Op {
     Unprovable,
 }
 
+impl Op {
+    pub fn target(self) -> Option<usize> {
+        if let Self::Jump(target) | Self::Branch(_, target) = self { Some(target) } else { None }
+    }
+
+    /// Whether a run without a trap may go on elsewhere than at the next instruction. A called function may halt.
+    pub fn may_leave(self) -> bool {
+        matches!(self, Self::Jump(_) | Self::Branch(..) | Self::Call(_) | Self::Ret | Self::Halt | Self::Abort)
+    }
+}
+
 /// `height` is that of the operand stack before the instruction.
 pub struct Instruction {
     pub pc: usize,
@@ -144,9 +155,8 @@ pub fn verified(functions: &[Function], index: usize, code: &[u8]) -> Option<Vec
         require(!matches!(op, Op::Ret) || height == takes)?;
         let after = height.checked_sub(takes)? + leaves;
         highest = highest.max(after);
-        let target = if let Op::Jump(target) | Op::Branch(_, target) = op { Some(target) } else { None };
         let goes_on = !matches!(op, Op::Jump(_) | Op::Ret | Op::Halt | Op::Abort);
-        for reached in target.into_iter().chain(goes_on.then_some(end - reader.0.len())) {
+        for reached in op.target().into_iter().chain(goes_on.then_some(end - reader.0.len())) {
             require(*heights.entry(reached).or_insert(after) == after)?;
         }
         instructions.push(Instruction { pc, op, cost, height });

@@ -22,8 +22,6 @@ use running::{Machine, Record};
 use steps::Plan;
 
 pub const CLASSES: [usize; 6] = [1 << 8, 1 << 10, 1 << 12, 1 << 14, 1 << 16, 1 << 18];
-/// Hiding takes four times the memory, and WebAssembly has 4 GiB.
-pub const HIDDEN_ROWS_MAX: usize = 1 << 16;
 
 pub struct Run {
     pub outcome: Outcome,
@@ -32,19 +30,21 @@ pub struct Run {
     pub steps: usize,
 }
 
-/// The classes that a call may have.
-fn classes(plan: &Plan) -> impl Iterator<Item = usize> {
-    CLASSES.into_iter().filter(|&rows| plan.secrets.is_none() || rows <= HIDDEN_ROWS_MAX)
+/// Only a run without a trap may be fused. Any other must show which instruction ended it, and with how many cycles.
+fn lowered_for(program: &Program, call: &Call, outcome: &Outcome) -> Result<Plan, Refusal> {
+    lowering::lower(program, call, outcome.trap == 0)
 }
 
 /// Runs a call, and proves nothing.
 pub fn run(program: &Program, call: &Call, secrets: &Secrets) -> Result<Run, Refusal> {
-    let open = lowering::lower(program, call)?;
-    let cells = commitment::secret_cells(&open, secrets)?;
-    let (outcome, steps) = Machine::new(&open, &cells).outcome()?;
+    let exact = lowering::lower(program, call, false)?;
+    let cells = commitment::secret_cells(&exact, secrets)?;
+    let (outcome, _) = Machine::new(&exact, &cells).outcome()?;
+    let open = lowered_for(program, call, &outcome)?;
+    let (_, steps) = Machine::new(&open, &cells).outcome()?;
     let plan = lowering::bind(open, &outcome)?;
     let rows = match Machine::new(&plan, &cells).record(CLASSES[CLASSES.len() - 1]) {
-        Ok(record) => classes(&plan).find(|&rows| tables::holds(rows, &plan, &record)),
+        Ok(record) => CLASSES.into_iter().find(|&rows| tables::holds(rows, &plan, &record)),
         Err(Refusal::TooLong) => None,
         Err(other) => return Err(other),
     };
@@ -52,8 +52,8 @@ pub fn run(program: &Program, call: &Call, secrets: &Secrets) -> Result<Run, Ref
 }
 
 fn planned(program: &Program, call: &Call, claim: &Claim) -> Result<Plan, Refusal> {
-    let plan = lowering::bind(lowering::lower(program, call)?, &claim.outcome)?;
-    if !classes(&plan).any(|rows| rows == claim.rows) || !tables::holds(claim.rows, &plan, &Record::default()) {
+    let plan = lowering::bind(lowered_for(program, call, &claim.outcome)?, &claim.outcome)?;
+    if !CLASSES.contains(&claim.rows) || !tables::holds(claim.rows, &plan, &Record::default()) {
         return Err(Refusal::TooLong);
     }
     Ok(plan)

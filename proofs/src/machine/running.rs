@@ -148,10 +148,8 @@ impl<'a> Machine<'a> {
             Action::Subtract => a.overflowing_sub(b),
             Action::Multiply => with_flag(halves(a, b, true).0, halves(a, b, true).1),
             Action::MultiplyHigh => with_flag(halves(a, b, false).1, halves(a, b, false).0),
-            Action::Compare(order) => {
-                let holds = order.0[(a.cmp(&b) as i8 + 1) as usize];
-                (holds.into(), holds)
-            }
+            Action::Compare(order) => (order.holds(a, b).into(), order.holds(a, b)),
+            Action::Test(order) => (a, order.holds(a, b)),
             Action::Bits(which) => (which.of(a, b), false),
             Action::Access { width, .. } if a as u64 > (self.plan.memory - width) as u64 => (0, true),
             Action::Access { stores, width } => (self.access(a as usize, width, stores.then_some(b), words), false),

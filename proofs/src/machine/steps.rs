@@ -12,7 +12,7 @@ pub const START: usize = POWERS + 65;
 pub const NOWHERE: usize = 1 << 24;
 /// The cell of the first eight bytes of data memory. All frames lie below it.
 pub const WORDS: usize = 4096;
-/// A run starts with at most so many cycles. None that fits a table can use them up.
+/// A run starts with at most so many cycles. None that is traced can use them up.
 pub const BUDGET_MAX: u64 = (1 << 24) - 1;
 
 pub const OUT_OF_CYCLES: u8 = 1;
@@ -35,6 +35,19 @@ impl Order {
     pub const NEQ: Self = Self([true, false, true]);
     pub const GTE: Self = Self([false, true, true]);
     pub const GT: Self = Self([false, false, true]);
+
+    /// The same comparison with its operands exchanged.
+    pub fn mirrored(self) -> Self {
+        Self([self.0[2], self.0[1], self.0[0]])
+    }
+
+    pub fn negated(self) -> Self {
+        Self(self.0.map(|holds| !holds))
+    }
+
+    pub fn holds(self, a: i64, b: i64) -> bool {
+        self.0[(a.cmp(&b) as i8 + 1) as usize]
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -67,6 +80,8 @@ pub enum Action {
     MultiplyHigh,
     /// Result and flag are the answer.
     Compare(Order),
+    /// The flag is the answer, and the result is `a`.
+    Test(Order),
     Bits(Bitwise),
     /// Gives `width` bytes at address `a`, and may put `b` there. The flag says that they lie outside the memory.
     Access {
@@ -101,6 +116,7 @@ impl Action {
             Self::Compare(Order([less, equal, greater])) => {
                 (Unit::Orders, [less, equal, greater, false].map(i64::from))
             }
+            Self::Test(Order([less, equal, greater])) => (Unit::Orders, [less, equal, greater, true].map(i64::from)),
             Self::Multiply => (Unit::Products, [1, 0, 0, 0]),
             Self::MultiplyHigh => (Unit::Products, [0; 4]),
             Self::Bits(which) => (Unit::Bits, [which as i64, 0, 0, 0]),
@@ -110,7 +126,7 @@ impl Action {
     }
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 pub enum Operand {
     Slot(usize),
     Constant(i64),

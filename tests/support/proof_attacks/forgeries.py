@@ -21,7 +21,10 @@ DATA = bytes(100 + place * place % 37 for place in range(32))
 @dataclass(frozen=True)
 class Forgery:
     """`code` has instructions between commas. The false statement has `claim`, a result or a trap, at instruction
-    number `ends_at`. Its cycles are those that the lies lead to, or `cycles`."""
+    number `ends_at`. Its cycles are those that the lies lead to, or `cycles`.
+
+    A result is given as the code of ABORT, so that each instruction has its own steps, unless the run `is_fused`.
+    """
 
     code: str
     claim: int | Trap
@@ -30,6 +33,7 @@ class Forgery:
     cycles: int | None = None
     cycles_max: int = 1000
     rows: int = 256
+    is_fused: bool = False
 
     @property
     def call(self) -> Call:
@@ -37,13 +41,17 @@ class Forgery:
 
     @property
     def program(self) -> bytes:
-        lines = self.code.replace(", ", "\n")
+        lines = self.code.replace(", ", "\n").replace("RET", "ABORT", not self.is_fused)
         return assemble(f".memory 64\n.cycles 1000\n.data 0x{DATA.hex()}\n.func f() -> 1 locals 2\n{lines}")
 
     def forged(self, without: tuple[str, ...] = ()) -> tuple[Case, Cells]:
-        is_trap, true = isinstance(self.claim, Trap), Case.of(self.program, self.call)
-        ending = {"trap": int(self.claim), "results": ()} if is_trap else {"trap": 0, "results": (self.claim,)}
-        case = true.claiming(**ending, code=0, rows=self.rows, pc=sorted(load(self.program).code)[self.ends_at])
+        ending = {"trap": int(Trap.ABORTED), "code": self.claim, "results": ()}
+        if isinstance(self.claim, Trap):
+            ending |= {"trap": int(self.claim), "code": 0}
+        elif self.is_fused:
+            ending = {"trap": 0, "code": 0, "results": (self.claim,)}
+        pc = sorted(load(self.program).code)[self.ends_at]
+        case = Case.of(self.program, self.call).claiming(**ending, rows=self.rows, pc=pc)
         cells = Liar(case, self.lies, without).trace()
         left = number([int(cells["cpu"][f"left{place}"][-1]) for place in range(3)])
         cycles = self.cycles_max - left if self.cycles is None else self.cycles
@@ -226,8 +234,9 @@ SINGLE: Mapping[tuple[str, ...], Forgery] = {
 """By the rule that refuses it. The two lookups of a port go together: with one of them, no run has a proof."""
 
 _TWO_CALLS = "PUSH 1, CALL g, NEG, CALL g, RET, .func g/1 -> 1, LOAD local 0, RET"
+_TESTED = "PUSH 5, STORE local 0, LOAD local 0, PUSH 9, LT, JNZ less, PUSH 7, RET, less:, LOAD local 0, RET"
 _SECOND_RETURN = START + BEFORE + 13
-_GUESS = 5
+_GUESS = 3
 """The step of a division that guesses the quotient."""
 
 TOLD: Mapping[str, Forgery] = {
@@ -248,6 +257,11 @@ TOLD: Mapping[str, Forgery] = {
     "trap shown as success": SINGLE["sums/overflow",],
     "success shown as trap": SINGLE["products/flag_needs_distance",],
     "success shown as a fault of memory": _load("u8", 3, Trap.MEMORY_RANGE, {"inside": 0}),
-    "abort shown as success": Forgery("PUSH 5, ABORT", 5, Lies()),
+    "abort shown as success": Forgery("PUSH 5, ABORT", 5, Lies(), is_fused=True),
+    "overflow in a fused block": Forgery(f"PUSH {CELL_MAX}, PUSH 1, ADD, POP, PUSH 5, RET", 5, Lies(), is_fused=True),
+    "a fused block that cannot be paid": Forgery(LOCAL, 5, _at((1, 0), starved=0), cycles=9, cycles_max=9, is_fused=True),
+    "a test that changes its operand": Forgery(_TESTED, 1, _at((1, 1), c=1), is_fused=True),
+    "a test with the wrong flag": Forgery(_TESTED, 7, _at((1, 1), flag=0), ends_at=7, is_fused=True),
+    "a test as a comparison": Forgery(_TESTED, 1, _at((1, 1), mode3=0, c=1), is_fused=True),
 }
 """The lies of a tracer that cheats, in its own words."""

@@ -21,7 +21,7 @@ Word = tuple[int, ...]
 Lie = Mapping[str, int]
 """Columns and their values. `c` stands for the bytes `c0` to `c7`, and so on."""
 Place = tuple[int, int]
-"""The count of instructions that have begun, and the count of steps since the last of them."""
+"""The count of blocks that have begun, and the count of steps since the last of them."""
 LAST_ROW: Place = (-1, -1)
 ZERO: Word = (0,) * 8
 
@@ -83,14 +83,14 @@ def _sum(row: Row, modes: Word, a: Word, b: Word) -> tuple[Word, int]:
 
 
 def _order(row: Row, modes: Word, a: Word, b: Word) -> tuple[Word, int]:
-    less, equal, greater = map(row.put, ("if_less", "if_equal", "if_greater"), modes)
+    less, equal, greater = map(row.put, ("if_less", "if_equal", "if_greater"), modes[:3])
     low, middle, top = (x - y for x, y in zip(_chunks(a, row.sign("a", a)), _chunks(b, row.sign("b", b)), strict=True))
     upper = row.put("upper", top + (1 - top * row.put("inverse0", over(1, top))) % P * middle)
     difference = upper + (1 - upper * row.put("inverse1", over(1, upper))) % P * low
     order = row.put("order", (difference > 0) - (difference < 0))
     row.word("gap", bytes_of(max(abs(difference) - 1, 0), 3))
     flag = row.put("flag", (less * (order - 1) + greater * (order + 1)) * order // 2 + equal * (1 - order * order))
-    return (flag, *ZERO[1:]), flag
+    return a if modes[3] else (flag, *ZERO[1:]), flag
 
 
 def _product(row: Row, modes: Word, a: Word, b: Word) -> tuple[Word, int]:

@@ -24,7 +24,7 @@ TABLES = ("cpu", "sums", "orders", "products", "bits", "access", "memory", "prog
 
 
 def unasked(cells: Mapping[str, Column]) -> Rows:
-    return np.equal(cells["work_count"], 0)
+    return np.equal(cells["work_count"] + cells.get("test_count", 0), 0)
 
 
 def outside(cells: Mapping[str, Column]) -> Rows:

@@ -31,7 +31,7 @@ HASH_RULES = [
 ANSWERING = [
     *(f"{table}/work" for table in ("sums", "orders", "products", "bits", "access", "hash")),
     *(f"bytes/{name}" for name in ("byte", "sign", "and", "or", "xor")),
-    *("cpu/clock", "program/step", "program/constant", "memory/first", "memory/last"),
+    *("orders/test", "cpu/clock", "program/step", "program/constant", "memory/first", "memory/last"),
     *(rule for rules in SINGLE if len(rules) == 2 for rule in rules),
 ]
 """Lookups that answer others. Without one of them nothing more can be proved, but less."""
@@ -39,7 +39,7 @@ ANSWERING = [
 
 def is_false(forgery: Forgery, case: Case) -> bool:
     end, said = reference.run(load(case.program), forgery.call, None, Context(bytes(16), bytes(16))), case.statement
-    return (end.trap, end.results, end.pc, end.cycles) != (said.trap, said.results, said.pc, said.cycles)
+    return any(getattr(end, name) != getattr(said, name) for name in ("trap", "code", "results", "pc", "cycles"))
 
 
 def is_refused(case: Case, cells: Cells) -> bool:

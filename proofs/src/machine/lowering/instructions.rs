@@ -1,5 +1,9 @@
-//! The steps of each instruction. A frame is the locals, three cells that link it to its caller, and the operand stack.
+//! The steps of each block of instructions. A frame is the locals, three cells that link it to its caller, and the
+//! operand stack.
 
+use std::collections::BTreeSet;
+
+use super::stack::Stack;
 use super::writer::{LINK, Label, POWER, QUOTIENT, REMAINDER, T, U, Writer};
 use crate::machine::code::{Instruction, Op};
 use crate::machine::program::{Function, Program};
@@ -20,23 +24,43 @@ pub struct Frame<'a> {
     pub program: &'a Program,
     pub index: usize,
     pub is_first: bool,
+    pub fuses: bool,
 }
 
 impl Frame<'_> {
+    /// A block runs from its first instruction to its last, unless it traps. Its first step pays for all of it.
     pub fn lower(self, writer: &mut Writer) -> Result<(), Refusal> {
-        let function = &self.program.functions[self.index];
-        for &Instruction { pc, op, cost, height } in &self.program.code[self.index] {
-            let first = writer.here();
-            writer.mark(Label::Instruction { pc, is_first: self.is_first });
-            Site { frame: self, function, pc, height, free: function.locals + LINKS + height }.lower(writer, op);
-            writer.charge(first, cost, pc);
+        let (function, code) = (&self.program.functions[self.index], &self.program.code[self.index]);
+        let targets: BTreeSet<usize> = code.iter().filter_map(|instruction| instruction.op.target()).collect();
+        let goes_on = |one: &Instruction, next: &Instruction| !one.op.may_leave() && !targets.contains(&next.pc);
+        for block in code.chunk_by(|one, next| self.fuses && goes_on(one, next)) {
+            let (first, base) = (writer.here(), function.locals + LINKS);
+            writer.mark(Label::Instruction { pc: block[0].pc, is_first: self.is_first });
+            let mut stack = Stack::settled(base, block[0].height);
+            for (place, &Instruction { pc, op, height, .. }) in block.iter().enumerate() {
+                let site = Site { frame: self, function, pc, height, free: base + height };
+                let following = block.get(place + 1).map(|next| next.op);
+                if let (Op::Compare(order), Some(Op::Branch(Order([_, on_zero, _]), target))) = (op, following) {
+                    site.branch(writer, &mut stack, if on_zero { order.negated() } else { order }, target);
+                    break;
+                }
+                site.lower(writer, &mut stack, op, following);
+                writer.require_room(0)?;
+            }
+            if !block[block.len() - 1].op.may_leave() {
+                stack.finish(writer);
+            }
+            if writer.here() == first {
+                writer.nothing();
+            }
+            writer.charge(first, block.iter().map(|instruction| instruction.cost).sum(), block[0].pc);
             writer.require_room(0)?;
         }
         Ok(())
     }
 }
 
-/// The place of one instruction. `free` is the slot above the top of the stack.
+/// The place of one instruction. `free` is the slot above the top of the settled stack.
 struct Site<'a> {
     frame: Frame<'a>,
     function: &'a Function,
@@ -46,7 +70,7 @@ struct Site<'a> {
 }
 
 impl Site<'_> {
-    /// The two top slots, the very top last.
+    /// The two top slots of the settled stack, the very top last.
     fn operands(&self) -> (usize, usize) {
         (self.free - 2, self.free - 1)
     }
@@ -59,61 +83,105 @@ impl Site<'_> {
         self.end(trap, 0)
     }
 
-    fn lower(&self, w: &mut Writer, op: Op) {
-        let (x, y) = self.operands();
-        let label = |pc| Label::Instruction { pc, is_first: self.frame.is_first };
-        let overflow = self.trap(OVERFLOW);
+    fn label(&self, pc: usize) -> Label {
+        Label::Instruction { pc, is_first: self.frame.is_first }
+    }
+
+    fn lower(&self, w: &mut Writer, stack: &mut Stack, op: Op, following: Option<Op>) {
+        let overflow = Some(self.trap(OVERFLOW));
         match op {
-            Op::Push(value) => w.set(self.free, Constant(value)),
-            Op::Pop => w.nothing(),
-            Op::Dup => w.set(self.free, Slot(y)),
-            Op::Swap => w.set(T, Slot(x)).set(x, Slot(y)).set(y, Slot(T)),
-            Op::Over => w.set(self.free, Slot(x)),
-            Op::Rot => w.set(T, Slot(x - 1)).set(x - 1, Slot(x)).set(x, Slot(y)).set(y, Slot(T)),
-            Op::Add => w.step(Add, x, Slot(y)).flag(overflow),
-            Op::Sub => w.step(Subtract, x, Slot(y)).flag(overflow),
-            Op::Mul => w.step(Multiply, x, Slot(y)).flag(overflow),
-            Op::Div => self.divide(w, QUOTIENT),
-            Op::Mod => self.divide(w, REMAINDER),
-            Op::Neg => negate(w, y).flag(overflow),
-            Op::Abs => negate(w.compare_copy(y, Order::GTE, Constant(0)).flag_skips(1), y).flag(overflow),
-            Op::Min => w.compare_copy(x, Order::LTE, Slot(y)).flag_skips(1).set(x, Slot(y)),
-            Op::Max => w.compare_copy(x, Order::GTE, Slot(y)).flag_skips(1).set(x, Slot(y)),
-            Op::Bits(which) => w.step(Action::Bits(which), x, Slot(y)),
-            Op::Not => w.step(Action::Bits(Bitwise::Xor), y, Constant(-1)),
-            Op::Shl => power(self.check_count(w), y).step(Multiply, x, Slot(POWER)),
-            Op::Shr => self.shift_right(w),
-            Op::Compare(order) => w.compare(x, order, Slot(y)),
-            Op::Jump(target) => w.nothing().then_label(label(target)),
-            Op::Branch(order, target) => w.compare(y, order, Constant(0)).flag_label(label(target)),
-            Op::Call(index) => self.call(w, index),
-            Op::Ret if self.frame.is_first => w.nothing().then(self.end(0, self.function.results)),
-            Op::Ret => w.set(T, Slot(self.function.locals + RETURN)).then_indirect(0),
-            Op::Halt => w.nothing().then(self.end(0, 0)),
-            Op::Abort => w.nothing().then(self.end(ABORTED, 1)),
-            Op::MemorySize => w.set(self.free, Constant(self.frame.program.max_memory as i64)),
-            Op::LoadLocal(slot) => w.set(self.free, Slot(slot)),
-            Op::StoreLocal(slot) => w.set(slot, Slot(y)),
-            Op::Load(width) => self.access(w, false, width),
-            Op::Store(width) => self.access(w, true, width),
+            Op::Push(value) => stack.operands.push(Constant(value)),
+            Op::MemorySize => stack.operands.push(Constant(self.frame.program.max_memory as i64)),
+            Op::LoadLocal(slot) => stack.operands.push(Slot(slot)),
+            Op::StoreLocal(slot) => stack.store(slot),
+            Op::Pop => _ = stack.pop(),
+            Op::Dup => stack.operands.push(stack.peek(0)),
+            Op::Over => stack.operands.push(stack.peek(1)),
+            Op::Swap => stack.raise(1),
+            Op::Rot => stack.raise(2),
+            Op::Add => commute(stack, Add, overflow, following),
+            Op::Mul => commute(stack, Multiply, overflow, following),
+            Op::Bits(which) => commute(stack, Action::Bits(which), None, following),
+            Op::Sub => combine(stack, Subtract, overflow),
+            Op::Compare(order) => combine(stack, Action::Compare(order), None),
+            Op::Neg => change(stack, Multiply, -1, overflow),
+            Op::Not => change(stack, Action::Bits(Bitwise::Xor), -1, None),
+            Op::Shl | Op::Shr if let Some(count) = stack.shift_count() => {
+                stack.pop();
+                match op {
+                    _ if count == 0 => {}
+                    Op::Shl => change(stack, Multiply, 1 << count, None),
+                    _ => change(stack, MultiplyHigh, 1 << (64 - count), None),
+                }
+            }
+            Op::Abs => {
+                let y = stack.make_private(0);
+                stack.flush(w);
+                negate(w.test(y, Order::GTE, Constant(0)).flag_skips(1), y).flag(self.trap(OVERFLOW));
+            }
+            Op::Min | Op::Max => {
+                let (x, y) = (stack.make_private(1), stack.pop());
+                stack.flush(w);
+                w.test(x, if matches!(op, Op::Min) { Order::LTE } else { Order::GTE }, y).flag_skips(1).set(x, y);
+            }
+            Op::Div | Op::Mod | Op::Shl | Op::Shr => {
+                stack.finish(w);
+                let (x, y) = self.operands();
+                match op {
+                    Op::Shl => power(self.check_count(w), y).step(Multiply, x, Slot(POWER)),
+                    Op::Shr => self.shift_right(w),
+                    _ => self.divide(w, if matches!(op, Op::Div) { QUOTIENT } else { REMAINDER }),
+                };
+                stack.pop();
+            }
+            Op::Load(width) => self.access(w, stack, false, width),
+            Op::Store(width) => self.access(w, stack, true, width),
+            Op::Branch(order, target) => {
+                stack.operands.push(Constant(0));
+                self.branch(w, stack, order, target);
+            }
+            Op::Jump(target) => _ = last_step(w, stack).then_label(self.label(target)),
+            Op::Ret if self.frame.is_first => _ = last_step(w, stack).then(self.end(0, self.function.results)),
+            Op::Halt => _ = last_step(w, stack).then(self.end(0, 0)),
+            Op::Abort => _ = last_step(w, stack).then(self.end(ABORTED, 1)),
+            Op::Ret => {
+                stack.finish(w);
+                w.set(T, Slot(self.function.locals + RETURN)).then_indirect(0);
+            }
+            Op::Call(index) => {
+                stack.finish(w);
+                self.call(w, index);
+            }
             Op::Unprovable => unreachable!("refused before any step is written"),
-        };
+        }
+    }
+
+    /// Jumps if the two top operands stand in this order.
+    fn branch(&self, w: &mut Writer, stack: &mut Stack, order: Order, target: usize) {
+        stack.settle_below(2);
+        stack.flush(w);
+        match (stack.peek(1), stack.peek(0)) {
+            (Slot(x), y) if y != Slot(x) => w.test(x, order, y),
+            (x @ Constant(_), Slot(y)) => w.test(y, order.mirrored(), x),
+            (x, y) => w.set(U, x).test(U, order, y),
+        }
+        .flag_label(self.label(target));
     }
 
     /// The prover guesses the quotient. The remainder then must have the sign of `x`, and be nearer to zero than `y`.
     fn divide<'w>(&self, w: &'w mut Writer, wanted: usize) -> &'w mut Writer {
         let (x, y) = self.operands();
-        let end = w.here() + 21;
-        w.compare_copy(y, Order::EQ, Constant(0)).flag(self.trap(DIVISION_BY_ZERO));
-        w.compare_copy(y, Order::NEQ, Constant(-1)).flag_skips(1);
+        let end = w.here() + 17;
+        w.test(y, Order::EQ, Constant(0)).flag(self.trap(DIVISION_BY_ZERO));
+        w.test(y, Order::NEQ, Constant(-1)).flag_skips(1);
         if wanted == QUOTIENT { negate(w, x).flag(self.trap(OVERFLOW)) } else { w.set(x, Constant(0)) }.then_step(end);
         w.set(QUOTIENT, Slot(x)).step(Action::Quotient, QUOTIENT, Slot(y));
         w.set(T, Slot(QUOTIENT)).step(Multiply, T, Slot(y)).flag_forbidden();
         w.set(REMAINDER, Slot(x)).step(Subtract, REMAINDER, Slot(T)).flag_forbidden();
         // Both magnitudes are compared as negative numbers, because the least cell has no positive one.
         negate(w.set(U, Slot(REMAINDER)).compare(x, Order::LT, Constant(0)).flag_skips(1), U);
-        w.compare_copy(U, Order::GT, Constant(0)).flag_forbidden();
-        negate(w.compare_copy(y, Order::LT, Constant(0)).flag_skips(1), y);
+        w.test(U, Order::GT, Constant(0)).flag_forbidden();
+        negate(w.test(y, Order::LT, Constant(0)).flag_skips(1), y);
         w.compare(U, Order::LTE, Slot(y)).flag_forbidden().set(x, Slot(wanted))
     }
 
@@ -149,17 +217,48 @@ impl Site<'_> {
         w.then_shift(-(shift as i64))
     }
 
-    fn access<'w>(&self, w: &'w mut Writer, stores: bool, width: usize) -> &'w mut Writer {
-        let (x, y) = self.operands();
+    fn access(&self, w: &mut Writer, stack: &mut Stack, stores: bool, width: usize) {
+        let (action, outside) = (Action::Access { stores, width }, self.trap(MEMORY_RANGE));
         if width > self.frame.program.max_memory {
-            return w.nothing().then(self.trap(MEMORY_RANGE));
+            stack.flush(w);
+            w.nothing().then(outside);
+            stack.operands.truncate(self.height - 2 * usize::from(stores));
+        } else if stores {
+            if width < 8 {
+                change(stack, Action::Bits(Bitwise::And), (1 << (8 * width)) - 1, None);
+            }
+            combine(stack, action, Some(outside));
+            stack.pop();
+        } else {
+            change(stack, action, 0, Some(outside));
         }
-        if stores && width < 8 {
-            w.step(Action::Bits(Bitwise::And), y, Constant((1 << (8 * width)) - 1));
-        }
-        let (address, value) = if stores { (x, Slot(y)) } else { (y, Constant(0)) };
-        w.step(Action::Access { stores, width }, address, value).flag(self.trap(MEMORY_RANGE))
     }
+}
+
+/// Replaces the top operand by its result with a constant.
+fn change(stack: &mut Stack, action: Action, constant: i64, trap: Option<Goto>) {
+    let y = stack.make_private(0);
+    stack.step(action, y, Constant(constant), trap);
+}
+
+/// Replaces the two top operands by their result.
+fn combine(stack: &mut Stack, action: Action, trap: Option<Goto>) {
+    let (x, y) = (stack.make_private(1), stack.pop());
+    stack.step(action, x, y, trap);
+}
+
+/// The same, if the order does not matter. It saves a copy to write over the other operand, except in `n = n + y`.
+fn commute(stack: &mut Stack, action: Action, trap: Option<Goto>, following: Option<Op>) {
+    let is_update = matches!(following, Some(Op::StoreLocal(local)) if stack.peek(1) == Slot(local));
+    if !stack.is_private(1) && (stack.is_private(0) && !is_update || matches!(stack.peek(1), Constant(_))) {
+        stack.raise(1);
+    }
+    combine(stack, action, trap);
+}
+
+/// Ends a block with a step whose way on is free to choose.
+fn last_step<'w>(w: &'w mut Writer, stack: &mut Stack) -> &'w mut Writer {
+    if stack.finish(w) { w } else { w.nothing() }
 }
 
 fn negate(w: &mut Writer, slot: usize) -> &mut Writer {

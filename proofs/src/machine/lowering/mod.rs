@@ -4,6 +4,7 @@
 mod arguments;
 mod claims;
 mod instructions;
+mod stack;
 mod writer;
 
 use std::collections::BTreeSet;
@@ -20,14 +21,15 @@ use super::steps::{Plan, START, STOP};
 
 const ACTIVE_FUNCTIONS_MAX: i64 = 64;
 
-pub fn lower(program: &Program, call: &Call) -> Result<Plan, Refusal> {
+/// With `fuses`, a block has as many instructions as the jumps allow. Otherwise each instruction is one.
+pub fn lower(program: &Program, call: &Call, fuses: bool) -> Result<Plan, Refusal> {
     let export = program.exports.iter().find(|export| export.name == call.function).ok_or(Refusal::Function)?;
     let called = called_from(program, export.function)?;
     let mut writer = Writer::default();
     shared_steps(&mut writer);
     let secrets = arguments::place(&mut writer, program, export, &call.arguments)?;
     // The first function has steps of its own, since its RET ends the run.
-    let first = Frame { program, index: export.function, is_first: true };
+    let first = Frame { program, index: export.function, is_first: true, fuses };
     let function = &program.functions[export.function];
     let free_cells = (program.max_cells - function.locals - function.stack) as i64;
     writer.set(function.locals + DEPTH, Constant(i64::MAX - (ACTIVE_FUNCTIONS_MAX - 1)));
@@ -39,7 +41,7 @@ pub fn lower(program: &Program, call: &Call) -> Result<Plan, Refusal> {
         for slot in function.parameters..function.locals {
             writer.set(slot, Constant(0));
         }
-        Frame { program, index, is_first: false }.lower(&mut writer)?;
+        Frame { program, index, is_first: false, fuses }.lower(&mut writer)?;
     }
     let cycles_max = call.cycles_max.min(program.max_cycles);
     Ok(Plan { steps: writer.finished(), cycles_max, memory: program.max_memory, secrets })

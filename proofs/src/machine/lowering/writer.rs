@@ -67,9 +67,9 @@ impl Writer {
         self.step(Action::Compare(order), a, b)
     }
 
-    /// Compares a copy, since a comparison writes over its first operand.
-    pub fn compare_copy(&mut self, a: usize, order: Order, b: Operand) -> &mut Self {
-        self.set(T, Operand::Slot(a)).compare(T, order, b)
+    /// Compares, and keeps `a`.
+    pub fn test(&mut self, a: usize, order: Order, b: Operand) -> &mut Self {
+        self.step(Action::Test(order), a, b)
     }
 
     fn last(&mut self) -> &mut Step {
@@ -119,7 +119,7 @@ impl Writer {
         self.flag(Goto::Step(NOWHERE))
     }
 
-    /// Makes step `number` pay for the instruction at `pc`.
+    /// Makes step `number` pay for the block that begins at `pc`.
     pub fn charge(&mut self, number: usize, cost: u32, pc: usize) {
         self.steps[number].cost = cost;
         self.steps[number].starved = Goto::End(Ending { trap: OUT_OF_CYCLES, pc, slot: 0, count: 0 });

@@ -19,7 +19,8 @@ pub struct Orders {
     order: Var,
     gap: [Var; 3],
     flag: Var,
-    count: Var,
+    /// How often it answers a comparison, and a test.
+    counts: [Var; 2],
 }
 
 /// `first`, or `second` if `first` is zero.
@@ -45,10 +46,16 @@ impl Orders {
         table.zero("order_is_small", order * order * order - order);
         let twice = less * order * (order - 1) + 2 * equal * (1 - order) * (1 + order) + greater * order * (order + 1);
         table.zero("answer", 2 * flag - twice);
-        let (unit, modes) = ((Unit::Orders as i64).into(), padded(&answers));
-        let work = Work { unit, modes, clock, a: polys(a), b: polys(b), c: padded(&[flag]), flag: flag.into() };
-        let count = table.offer("work", WORK, work.message());
-        Self { answers, clock, words, signs, upper, inverses, order, gap, flag, count }
+        let counts = [("work", 0, padded(&[flag])), ("test", 1, polys(a))].map(|(name, keeps, c): (_, i64, _)| {
+            let (unit, modes) =
+                ((Unit::Orders as i64).into(), [less.into(), equal.into(), greater.into(), keeps.into()]);
+            table.offer(
+                name,
+                WORK,
+                Work { unit, modes, clock, a: polys(a), b: polys(b), c, flag: flag.into() }.message(),
+            )
+        });
+        Self { answers, clock, words, signs, upper, inverses, order, gap, flag, counts }
     }
 }
 
@@ -73,6 +80,6 @@ impl Worker for Orders {
         }
         row.set(self.clock, done.clock);
         row.set(self.flag, done.flag);
-        row.set(self.count, 1);
+        row.set(self.counts[modes[3] as usize], 1);
     }
 }

@@ -62,6 +62,7 @@ MAKE_PAGE = epilogue(
     errors.UnknownFunction,
     errors.WrongArguments,
     errors.ProofTooLong,
+    errors.UnsupportedMachine,
     done="the proof was written, even if the function trapped",
 )
 
@@ -95,7 +96,8 @@ def make(
             the bytecode is written beside the proof as .mhb.
     function
         An exported function. It must not use state, hashes, signatures, balances, LOG or EMIT. A module's function must
-        take and return integers, and must not execute a floating-point operation or call an import.
+        return integers, and must not execute a floating-point operation or call an import. It gets bytes as a pointer,
+        and their length in the next parameter unless you pass that too.
     arg
         One public argument, as NAME=VALUE. Write bytes as text, as hexadecimal after 0x, or as @FILE. Repeatable.
     opening
@@ -132,6 +134,8 @@ def make(
         write_whole(bytecode, made.program, secret=False)
     write_whole(path, made.data, secret=False)
     _print_proof(made, path, bytecode, output, is_opened=opening is not None)
+    for sentence in () if output.json else planned.program.notes:
+        render.note(sentence)
     if shows_secret(secret):
         render.note(IN_PS)
     return 0

@@ -10,7 +10,7 @@ from quorate.client.drafting import contract_calls
 from quorate.client.drafting.input_sources import is_contract, module_of
 from quorate.client.drafting.proof_choice import unprovable
 from quorate.client.drafting.wasm_programs import is_command
-from quorate.client.proofs.arguments import NamedValues, value_for
+from quorate.client.proofs.arguments import NamedValues, measure_bytes, value_for
 from quorate.client.proofs.programs import FileOrBytes, ProvableProgram, name_of, program_of, start_of
 from quorate.errors import NotProvable, TooLarge, WrongArguments
 from quorate.execute.contract_declaration import WASM_MAGIC
@@ -85,7 +85,7 @@ def applied(source: FileOrBytes, function: str, given: CallValues, *, public: bo
 
     The program is not encrypted, so it is specialised for the arguments only if they are `public`.
     """
-    loaded = program_of(source, function)
+    loaded = program_of(source, function, measure_bytes(given) if isinstance(given, Mapping) else None)
     contract = contract_of(loaded.binary)
     only = contract.functions[0].name if len(contract.functions) == 1 else ""
     signature = contract_calls.function_named(contract.functions, function or only)

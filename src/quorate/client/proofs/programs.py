@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias, cast
+from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
 from quorate.errors import BadContract, UnreadableFile, WrongArguments
 from quorate.execute.contract_declaration import WASM_MAGIC
@@ -36,20 +36,25 @@ class ProvableProgram(NamedTuple):
     has_other_functions: bool
     translation: ModuleTranslation | None = None
 
+    @property
+    def notes(self) -> list[str]:
+        """Sentences that say which parameters of a module's function got a length, and are therefore not shown."""
+        lengths = self.translation.lengths if self.translation else {}
+        return [f"the module's parameter {name} got the length of {bytes_name}" for name, bytes_name in lengths.items()]
+
     def for_run(self, arguments: Sequence[Argument], hidden: Collection[str]) -> ProvableProgram:
         """Return the program for a call whose `hidden` parameters must stay secret. It differs only for a large module,
         which is translated for the public arguments. Raises NotProvable or ProofTooLong if a module's run cannot be
         proved, and WrongArguments."""
         if self.translation is None:
             return self
-        numbers = cast("Sequence[int]", arguments)
         parameters = self.contract.binary.exports[0].parameters
-        shown = [None if name in hidden else number for (name, _), number in zip(parameters, numbers, strict=True)]
-        for (name, _), number, kind in zip(parameters, numbers, self.translation.parameter_types, strict=True):
-            if kind == "i32" and not -(2**31) <= number < 2**31:  # the message must not show a hidden value
+        shown = [None if name in hidden else value for (name, _), value in zip(parameters, arguments, strict=True)]
+        for (name, _), value, kind in zip(parameters, arguments, self.translation.parameter_types, strict=True):
+            if kind == "i32" and isinstance(value, int) and not -(2**31) <= value < 2**31:  # the value may be hidden
                 fix = "give an unsigned number from 2^31 on as that number minus 4294967296"
                 raise WrongArguments("the value does not fit an i32", field=name, limit="-2^31 to 2^31 - 1", fix=fix)
-        binary = self.translation.for_run(numbers, shown)
+        binary = self.translation.for_run(arguments, shown)
         return self if binary == self.binary else self._replace(binary=binary, contract=load(binary))
 
 
@@ -68,12 +73,13 @@ def name_of(source: FileOrBytes, otherwise: str) -> str:
     return otherwise if isinstance(source, bytes) else os.fspath(source)
 
 
-def program_of(source: FileOrBytes, function: str) -> ProvableProgram:
+def program_of(source: FileOrBytes, function: str, sizes: Mapping[str, int | None] | None = None) -> ProvableProgram:
     """Load a program as bytecode. Bytecode and WebAssembly are detected by their first bytes, and source files by their
-    suffix. Of a WebAssembly module, only the code that `function` needs is translated."""
+    suffix. Of a WebAssembly module, only the code that `function` needs is translated. Its parameters take integers,
+    except those for which `sizes` has a number of bytes."""
     data, path = read_bytes(source, "program", PROGRAM_BYTES_MAX), Path(name_of(source, "program"))
     if _is_module(data, path):
-        return _translate(data, path, function)
+        return _translate(data, path, function, sizes or {})
     if data.startswith(MAGIC):
         binary, lines = data, None
     else:
@@ -88,12 +94,12 @@ def _is_module(data: bytes, path: Path) -> bool:
     return data.startswith(WASM_MAGIC) or (path.suffix.lower() == ".wat" and not data.startswith(MAGIC))
 
 
-def _translate(data: bytes, path: Path, function: str) -> ProvableProgram:
+def _translate(data: bytes, path: Path, function: str, sizes: Mapping[str, int | None]) -> ProvableProgram:
     from quorate.client.user_text.wasm_text import module_from_text
     from quorate.execute.contract_wasm.to_bytecode.contract import ModuleTranslation
 
     module = data if data.startswith(WASM_MAGIC) else module_from_text(_text(data, path).encode(), "program")
-    translation = ModuleTranslation(module, function)
+    translation = ModuleTranslation(module, function, sizes)
     binary = translation.binary
     return ProvableProgram(binary, load(binary), None, is_built=True, has_other_functions=True, translation=translation)
 

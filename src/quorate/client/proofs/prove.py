@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 import msgspec
 
-from quorate.client.proofs.arguments import NamedValues, value_for
+from quorate.client.proofs.arguments import NamedValues, measure_bytes, value_for
 from quorate.client.proofs.openings import ProofOpening
 from quorate.client.proofs.programs import FileOrBytes, ProvableProgram, program_of
 from quorate.client.proofs.purposes import NO_PURPOSE, nonce_of, purpose_of
@@ -21,12 +21,14 @@ from quorate.language.proof_advice import JobAdvice
 from quorate.model.contracts.stark import StarkProof, StarkStatement
 from quorate.model.serialization.codec import encode
 from quorate.verify.stark import statements
+from quorate.verify.stark.limits import ProverLimits
 from quorate.verify.stark.provable_functions import find_export, require_provable
-from quorate.verify.stark.system import SALT_BYTES, Hidden, ProofTerms, shipped
+from quorate.verify.stark.system import LARGEST_PROOF_MEMORY_BYTES, SALT_BYTES, SANDBOX_HIDDEN_ROWS_MAX, Hidden, ProofTerms, shipped
 
 HIDDEN_ROWS_MIN = 1024
 """The minimum table size if values are hidden. The size reveals a run's length, so all short runs get the same one."""
 NONCE_BYTES = 32
+_LARGE_LIMITS = ProverLimits(memory_bytes=2 * LARGEST_PROOF_MEMORY_BYTES)  # the prover reserves more than it touches
 
 
 class ProofOptions(msgspec.Struct, frozen=True, kw_only=True):
@@ -86,8 +88,10 @@ class PlannedProof(msgspec.Struct, frozen=True):
         return "PlannedProof()"  # omits the fields, which hold secrets
 
     def prove(self) -> MadeProof:
+        is_large = self.terms.hidden and (self.terms.rows or 0) > SANDBOX_HIDDEN_ROWS_MAX
+        limits = _LARGE_LIMITS if is_large else ProverLimits()
         with _keep_advice_private(has_secrets=self.terms.hidden is not None):
-            proof: StarkProof = shipped().prove(self.program.binary, self.call, self.terms)
+            proof: StarkProof = shipped().prove(self.program.binary, self.call, self.terms, limits)
         return MadeProof(encode(proof), proof.statement, self.program.binary)
 
 
@@ -150,10 +154,10 @@ def _plan_run(
     hidden: NamedValues | ProofOpening,
     options: ProofOptions,
 ) -> PlannedProof:
-    program = program_of(source, function)
+    values, salt = (hidden.values, hidden.salt) if isinstance(hidden, ProofOpening) else (hidden, None)
+    program = program_of(source, function, measure_bytes({**arguments, **values}))
     require_provable(program.contract, function, program.lines)
     binary = program.contract.binary
-    values, salt = (hidden.values, hidden.salt) if isinstance(hidden, ProofOpening) else (hidden, None)
     if options.cycles is not None and not 1 <= options.cycles <= CELL_MAX:
         raise InvalidField(f"{options.cycles} is not a valid cycle limit", field="cycles", limit="1 to 2^63 - 1")
     cycles = min(options.cycles or CELL_MAX, binary.max_cycles)
@@ -171,6 +175,7 @@ def _plan_run(
     rows: int = statement.rows
     if hiding and options.rows is None:
         rows = max(rows, HIDDEN_ROWS_MIN)
+    shipped().require_prover(rows, hidden=bool(hiding))
     return PlannedProof(program, call, terms._replace(rows=rows))
 
 

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Literal, cast
+from typing import TYPE_CHECKING, Any, Literal
 
 import msgspec
 
@@ -238,14 +238,16 @@ class _ProofChecker:
 
     def _load_program(self, source: FileOrBytes) -> bytes:
         try:
-            program = programs.program_of(source, self.statement.function)
+            sizes = {one.name: one.size if one.kind == "bytes" else None for one in self.statement.arguments}
+            program = programs.program_of(source, self.statement.function, sizes)
             binary = program.binary
             if program.translation is not None and not program.translation.is_whole:
                 statements.require_matching_arguments(self.statement, program.contract.binary.exports[0])
                 shown = [statements.decode_argument(argument) for argument in self.statement.arguments]
-                binary = program.translation.for_statement(cast("list[int | None]", shown))
+                binary = program.translation.for_statement(shown)
         except (errors.UnknownFunction, errors.NotProvable, errors.ProofTooLong) as error:
             raise BadProof(error.message, field="function") from None
+        self.notes += program.notes
         if program.has_other_functions and self.expected.function is None:
             self.chosen.append("the function")
         # These traps are limits of the bytecode, not of WebAssembly. Only a module that `translate_plain` (the simple

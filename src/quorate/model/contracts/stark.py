@@ -18,7 +18,7 @@ PROVE_MS: Final = 300_000
 
 CLASSES: Final = (256, 1024, 4096, 16_384, 65_536, 262_144)
 TableClass: TypeAlias = Annotated[int, msgspec.Meta(ge=CLASSES[0], le=CLASSES[-1])]
-"""The size class of a proof: the number of rows in its longest table. Most instructions take one row."""
+"""The size class of a proof: the number of rows in its longest table. A row is one step of the run."""
 
 
 class StarkArgument(Part, frozen=True):

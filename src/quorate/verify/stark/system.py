@@ -41,7 +41,9 @@ FILE: Final = Path(__file__).with_name("stark.wasm")
 EARLIER: Final = FILE.with_name("earlier")
 """The directory with the proof systems of earlier releases, as `<digest>.wasm`."""
 FILE_BYTES_MAX: Final = 2_000_000
-HIDDEN_ROWS_MAX: Final = 65_536
+SANDBOX_HIDDEN_ROWS_MAX: Final = 65_536
+"""Hiding takes four times the memory, and WebAssembly has only 4 GiB. So a larger class needs the native prover."""
+LARGEST_PROOF_MEMORY_BYTES: Final = 7168 * MIB
 SALT_BYTES: Final = 32
 VERIFY_FUEL: Final = 40_000_000_000
 VERIFY_MEMORY_BYTES: Final = 1024 * MIB
@@ -202,8 +204,22 @@ class ProofSystem:
         """
         arguments, secrets = _split_arguments(program, call, terms.hidden)
         statement = self._build_statement(program, call, terms, arguments, secrets)
+        self.require_prover(statement.rows, hidden=bool(secrets.values), limits=limits)
         fields = ["prove", *wire.statement_fields(program, statement), value_digest(statement), *secrets.fields()]
         return StarkProof(statement, self.request_proof(*fields, os.urandom(32), limits=limits))
+
+    def require_prover(self, rows: int, *, hidden: bool, limits: ProverLimits = _WIDEST_LIMITS) -> None:
+        """Raise UnsupportedMachine if this machine cannot make a proof of that size."""
+        if not hidden or rows <= SANDBOX_HIDDEN_ROWS_MAX:
+            return
+        needs = f"a proof of {rows:,} rows with hidden values needs"
+        shorter = f"prove a run of at most {SANDBOX_HIDDEN_ROWS_MAX:,} rows"
+        if not (limits.native and self.has_native_prover):
+            fix = f"build it with `make prover` in a clone of Quorate, which needs rustup; or {shorter}"
+            raise errors.UnsupportedMachine(f"{needs} the native prover", field="prover", fix=fix)
+        if os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") < LARGEST_PROOF_MEMORY_BYTES:
+            limit = f"{LARGEST_PROOF_MEMORY_BYTES // MIB} MiB"
+            raise errors.UnsupportedMachine(f"{needs} more memory", field="memory", limit=limit, fix=shorter)
 
     def run_prover(self, request: bytes, limits: ProverLimits = _WIDEST_LIMITS) -> bytes:
         """Send an encoded request to the fastest available prover, and return its encoded response.
@@ -297,7 +313,7 @@ class ProofSystem:
             cycles_max=call.cycles_max,
             purpose=Digest(_require_32_bytes("purpose", terms.purpose)),
             nonce=_require_32_bytes("nonce", terms.nonce),
-            rows=_choose_table_class(run, terms.rows, hidden=bool(secrets.values)),
+            rows=_choose_table_class(run, terms.rows),
             maturity="beta",
         )
 
@@ -383,22 +399,20 @@ def _require_32_bytes(field: str, value: bytes) -> bytes:
     return value
 
 
-def _choose_table_class(run: TracedRun, wanted: int | None, *, hidden: bool) -> TableClass:
+def _choose_table_class(run: TracedRun, wanted: int | None) -> TableClass:
     """Return the number of table rows for a proof: `wanted` if it is given, or else the smallest that fits the run.
 
-    The limit is lower if an argument is `hidden`. Raises InvalidField for an unsupported size, and ProofTooLong if the
-    run does not fit.
+    Raises InvalidField for an unsupported size, and ProofTooLong if the run does not fit.
     """
-    classes = [rows for rows in CLASSES if not hidden or rows <= HIDDEN_ROWS_MAX]
-    if wanted is not None and wanted not in classes:
+    if wanted is not None and wanted not in CLASSES:
         raise errors.InvalidField(
             f"a proof cannot have a table of {wanted} rows",
             field="rows",
-            limit=f"one of {', '.join(map(str, classes))}",
+            limit=f"one of {', '.join(map(str, CLASSES))}",
         )
     if run.rows is None:
         message = f"the run has {run.steps} steps, and does not fit the largest tables"
-        raise errors.ProofTooLong(message, field="rows", limit=f"{classes[-1]} rows", fix=_SHORTER)
+        raise errors.ProofTooLong(message, field="rows", limit=f"{CLASSES[-1]} rows", fix=_SHORTER)
     if wanted is not None and wanted < run.rows:
         raise errors.ProofTooLong(
             f"the run needs a table of {run.rows} rows to be proved, which is more than the requested size of the "

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from itertools import pairwise
 from typing import Final
 
 import numpy as np
 from blake3 import blake3
 from tests.support.stark.second.commitment import elements_of, start_of
 from tests.support.stark.second.field import Array, Invalid, P, require
-from tests.support.stark.second.instructions import ABORTED, FIRST, OK, Site
+from tests.support.stark.second.instructions import ABORTED, FIRST, LEAVING, OK, lower_block
 from tests.support.stark.second.steps import LINK, NOWHERE, POWER, Constant, End, Label, Step, T, Target, nothing
 from tests.support.stark.second.tables import Placed, Setup, tables_of_the_machine
 
@@ -103,9 +104,16 @@ class _Lowering:
         return sorted(called)
 
     def _lower(self, index: int, copy: int) -> None:
-        for instruction in self._code(index):
-            self.labels[Label(copy, instruction.pc)] = len(self.steps)
-            self.steps += Site(self.contract, index, copy, instruction).steps()
+        code = self._code(index)
+        targets = {one.immediate for one in code if one.op.name in ("JMP", "JZ", "JNZ")}
+        blocks = [code[:1]]
+        for before, instruction in pairwise(code):
+            if self.statement.trap or before.op.name in LEAVING or instruction.pc in targets:
+                blocks.append([])
+            blocks[-1].append(instruction)
+        for block in blocks:
+            self.labels[Label(copy, block[0].pc)] = len(self.steps)
+            self.steps += lower_block(self.contract, index, copy, block)
 
     def _number_of(self, target: Target) -> int:
         if isinstance(target, Label):
@@ -140,7 +148,6 @@ def _require_claim(statement: StarkStatement, *, hidden: bool) -> None:
     require(not statement.results or statement.trap == OK, "claim", "results with a trap")
     absent = statement.pc is None, statement.cycles is None, statement.commitment is not None
     require(absent == (hidden,) * 3, "claim", "pc, cycles and commitment do not fit the arguments")
-    require(statement.rows <= (2**16 if hidden else 2**18), "class")
 
 
 def _publics(contract: VerifiedContract, statement: StarkStatement) -> dict[str, tuple[int, ...]]:

@@ -8,13 +8,13 @@ every version, or all existing proofs of modules become invalid. The bytes never
 from __future__ import annotations
 
 import heapq
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import chain, count, islice
 from typing import Final, NamedTuple
 
 from quorate.errors import NotProvable, ProofTooLong
 from quorate.execute.contract_wasm.to_bytecode import memory
-from quorate.execute.contract_wasm.to_bytecode.entry import ENTRY, find_exported
+from quorate.execute.contract_wasm.to_bytecode.entry import ENTRY, find_exported, pass_bytes
 from quorate.execute.contract_wasm.to_bytecode.library import FunctionLibrary
 from quorate.execute.contract_wasm.to_bytecode.linking import CYCLES_MAX, code_bytes, link, without_dead_code
 from quorate.execute.contract_wasm.to_bytecode.mark import TRANSLATION_MARK
@@ -25,7 +25,7 @@ from quorate.execute.contract_wasm.to_bytecode.routines import ROUTINES
 from quorate.execute.contract_wasm.to_bytecode.tracing import NO_CONTEXT, TracedCall
 from quorate.language import reference
 from quorate.language.binary import FUNCTIONS_MAX
-from quorate.language.host import Call
+from quorate.language.host import Argument, Call
 from quorate.language.opcodes import Trap
 from quorate.language.proof_advice import JobAdvice
 from quorate.language.verify import load
@@ -38,7 +38,7 @@ _LIKELY, _DIRECT, _INDIRECT, _FAILING = range(4)
 """Priorities for including functions, highest first. A function that never returns, such as a panic handler, is the
 least likely to run. Unless a function is known to be likely, its priority is at most that of its caller."""
 _TRIAL_VALUE: Final = 1
-"""The trial run, which finds the likely functions, uses this value for each argument that the proof hides."""
+"""The trial run, which finds the likely functions, uses this value for each integer and byte that the proof hides."""
 
 
 class _Selection(NamedTuple):
@@ -98,33 +98,37 @@ def _stop_other_calls(library: FunctionLibrary, chosen: dict[str, list[str]], li
 class ModuleTranslation:
     """Translates one exported function to a contract. A call of the contract either ends exactly like that call on a
     fresh instance of the module, or never ends. Raises NotProvable, UnknownFunction, TooLarge, NotWasm or
-    MalformedModule.
+    MalformedModule. For a call with bytes, `sizes` has the size of each argument by name, or None for an integer.
 
     Attributes:
         binary: The contract for any arguments. Unless `is_whole`, proofs use the result of `for_statement` instead.
         is_whole: Whether `binary` contains all code that the function can reach.
+        parameter_types: The module's type for each parameter of the contract.
+        lengths: The parameters that get the length of some bytes, each with the name of those.
     """
 
-    def __init__(self, module: bytes, function: str) -> None:
-        self._export = find_exported(ValidModule(module), function)
-        self.parameter_types = self._export.signature.params
+    def __init__(self, module: bytes, function: str, sizes: Mapping[str, int | None] | None = None) -> None:
+        self._export = export = pass_bytes(find_exported(ValidModule(module), function), sizes or {})
+        names, types = export.parameter_names, export.signature.params
+        self.parameter_types = tuple(kind for place, kind in enumerate(types) if place not in export.lengths)
+        self.lengths = {names[place]: names[place - 1] for place in sorted(export.lengths)}
+        self._sizes = [(sizes or {}).get(name) for name in names if name not in self.lengths]
         self._selection: _Selection | None = None
-        binary = translate_plain(self._export)
+        binary = None if export.pointers else translate_plain(export)
         if binary is None:
             self._selection = self._select(likely=())
             binary = self._selection.binary
         self.binary = binary
         self.is_whole = self._selection is None or self._selection.is_whole
 
-    def for_statement(self, shown: Sequence[int | None]) -> bytes:
+    def for_statement(self, shown: Sequence[Argument | None]) -> bytes:
         """Return the contract for these arguments, where None is a hidden one. Raise NotProvable or ProofTooLong."""
         if self.is_whole:
             return self.binary
-        if None in shown:
-            return self._select_by_trial(shown).binary
-        return self.narrow([value for value in shown if value is not None])
+        numbers = [value for value in shown if isinstance(value, int)]
+        return self.narrow(numbers) if len(numbers) == len(shown) else self._select_by_trial(shown).binary
 
-    def for_run(self, arguments: Sequence[int], shown: Sequence[int | None]) -> bytes:
+    def for_run(self, arguments: Sequence[Argument], shown: Sequence[Argument | None]) -> bytes:
         """Return the same contract as `for_statement`, after checking it with a run on all `arguments`.
 
         Raise NotProvable if that run reaches a stop or a limit that WebAssembly lacks. May raise ProofTooLong.
@@ -135,21 +139,22 @@ class ModuleTranslation:
             if end.trap in (Trap.CALL_DEPTH, Trap.STACK_OVERFLOW):
                 _require_no_stop(f"a call that is nested too deeply in {name}")
             return self.binary
-        if not self.is_whole and None not in shown:
-            return self.narrow(arguments)
+        if not self.is_whole and all(isinstance(value, int) for value in shown):
+            return self.for_statement(shown)
         selection = self._selection if self.is_whole else self._select_by_trial(shown)
         _require_no_stop(TracedCall(selection.library, selection.functions.get, arguments).stop)
         return selection.binary
 
-    def _trace(self, arguments: Sequence[int], *, grows: bool = False) -> tuple[FunctionLibrary, TracedCall]:
+    def _trace(self, arguments: Sequence[Argument], *, grows: bool = False) -> tuple[FunctionLibrary, TracedCall]:
         library = FunctionLibrary(self._export, grows=grows)
         run = TracedCall(library, library.lines, arguments)
         if run.stop and library.needs_growth:
             return self._trace(arguments, grows=True)
         return library, run
 
-    def _select_by_trial(self, shown: Sequence[int | None]) -> _Selection:
-        _, trial = self._trace([_TRIAL_VALUE if value is None else value for value in shown])
+    def _select_by_trial(self, shown: Sequence[Argument | None]) -> _Selection:
+        trials = (_TRIAL_VALUE if size is None else bytes([_TRIAL_VALUE]) * size for size in self._sizes)
+        _, trial = self._trace([own if value is None else value for value, own in zip(shown, trials, strict=True)])
         return self._select(likely=trial.executed_functions())
 
     def _select(self, likely: Collection[str], *, grows: bool = False) -> _Selection:
@@ -173,7 +178,8 @@ class ModuleTranslation:
     def _link(self, library: FunctionLibrary, setup: Iterable[str], functions: Iterable[Iterable[str]]) -> bytes:
         """Link the functions. The first one is the entry point, and the lines `setup` are inserted at its start."""
         lines = chain.from_iterable(functions)
-        return link(chain([next(lines)], _MARK, setup, lines), self._export.name, library.layout.total_bytes)
+        code = chain([next(lines)], _MARK, setup, lines)
+        return link(code, self._export.name, library.layout.total_bytes, library.arguments_at, library.cycles_max)
 
     def narrow(self, arguments: Sequence[int]) -> bytes:
         """Return a contract with only the code and data that the run with these public `arguments` uses.

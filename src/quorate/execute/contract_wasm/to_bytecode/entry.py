@@ -2,27 +2,48 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
 from quorate.errors import NotProvable, UnknownFunction
 from quorate.execute.contract_wasm.to_bytecode.function import function_label
+from quorate.execute.contract_wasm.to_bytecode.linking import BYTES_CYCLES_MAX, CYCLES_MAX
 from quorate.execute.contract_wasm.to_bytecode.module import ValidModule, printable, too_large
 from quorate.execute.contract_wasm.to_bytecode.operands import MASK, SIGN, TO_SIGNED
 from quorate.execute.wasm.sections import FunctionType
 from quorate.language import binary
+from quorate.model.units import MIB
 
 ENTRY: Final = "entry"
 NOT_AN_I32: Final = 1
 """The code of the ABORT that ends a call with an i32 argument outside -2^31 to 2^31 - 1."""
+_ARGUMENT_BYTES_MAX: Final = 4 * MIB
 
 
 class ExportedFunction(NamedTuple):
-    """The function with the index `number` that a module exports as `name`."""
+    """The function with the index `number` that a module exports as `name`.
+
+    `pointers` are the places of the parameters that point to bytes, and `lengths` of those that get the length of the
+    bytes before them. The bytes lie from the linear address `arguments_at` on.
+    """
 
     module: ValidModule
     name: str
     number: int
+    pointers: frozenset[int] = frozenset()
+    lengths: frozenset[int] = frozenset()
+    arguments_at: int = 0
+
+    @property
+    def cycles_max(self) -> int:
+        return BYTES_CYCLES_MAX if self.pointers else CYCLES_MAX
+
+    @property
+    def parameter_names(self) -> list[str]:
+        known = self.module.local_names(self.number)
+        count = len(self.signature.params)
+        names = [known[place] if _is_name(known.get(place, "")) else f"p{place}" for place in range(count)]
+        return names if len(set(names)) == count else [f"p{place}" for place in range(count)]
 
     @property
     def signature(self) -> FunctionType:
@@ -65,37 +86,63 @@ def find_exported(source: ValidModule, function: str) -> ExportedFunction:
         raise NotProvable(
             f"{function} has the type {printable(str(signature))}, which is not provable",
             field="function",
-            fix="export a function that takes and returns integers",
+            fix="export a function that takes integers and pointers, and returns integers",
         )
     return ExportedFunction(source, function, exports[function][1])
 
 
-def _parameter_names(export: ExportedFunction) -> list[str]:
-    known = export.module.local_names(export.number)
-    count = len(export.signature.params)
-    names = [known[place] if _is_name(known.get(place, "")) else f"p{place}" for place in range(count)]
-    return names if len(set(names)) == count else [f"p{place}" for place in range(count)]
+def pass_bytes(export: ExportedFunction, sizes: Mapping[str, int | None]) -> ExportedFunction:
+    """Return the function for a call with these arguments. Bytes have their size, and an integer has None.
+
+    Raises NotProvable if a parameter for bytes is no pointer, or if the memory has no room for them.
+    """
+    names = export.parameter_names
+    pointers = {place: size for place, name in enumerate(names) if (size := sizes.get(name)) is not None}
+    if not pointers:
+        return export
+    for place in pointers:
+        if export.signature.params[place] != "i32":
+            message = "the argument is bytes, but the module's parameter is an i64, and so is no pointer"
+            raise NotProvable(message, field=names[place], fix="pass an integer, or give the bytes to another parameter")
+    size_bytes = sum(size + -size % binary.ALIGNMENT for size in pointers.values())
+    if size_bytes > _ARGUMENT_BYTES_MAX:
+        raise too_large("bytes of arguments", _ARGUMENT_BYTES_MAX, "pass fewer")
+    lengths = {place for place, name in enumerate(names) if place - 1 in pointers and name not in sizes}
+    module = export.module
+    return export._replace(
+        module=module.grow(size_bytes),
+        pointers=frozenset(pointers),
+        lengths=frozenset(lengths),
+        arguments_at=module.memory_bytes,
+    )
 
 
-def entry_lines(export: ExportedFunction, stores: Iterable[str], push_room: tuple[str, ...]) -> Iterator[str]:
+def entry_lines(export: ExportedFunction, stores: Iterable[str], push_room: tuple[str, ...], shift: int = 0) -> Iterator[str]:
     """Yield the contract's export. It runs `stores` before the module's code, and `push_room` before each call.
+    `shift` is how far above its linear address a byte lies in the contract's memory.
 
     An i32 argument out of range aborts. Wrapped, it would differ from the number that the proof's statement shows.
     """
     parameters, results = export.signature
-    narrow = [place for place, kind in enumerate(parameters) if kind == "i32"]
-    listed = ", ".join(f"{name}: int" for name in _parameter_names(export))
-    yield f".func {ENTRY}({listed}) -> {len(results)} locals {max(len(parameters), len(results) - 1)}"
+    given = {place: name for place, name in enumerate(export.parameter_names) if place not in export.lengths}
+    narrow = [place for place in given if parameters[place] == "i32" and place not in export.pointers]
+    listed = ", ".join(f"{name}: {'bytes' if place in export.pointers else 'int'}" for place, name in given.items())
+    # Bytes take two locals: their address, and their length. The module does not always get the second.
+    unused = export.pointers - {place - 1 for place in export.lengths}
+    slots = [place + sum(other < place for other in unused) for place in range(len(parameters))]
+    yield f".func {ENTRY}({listed}) -> {len(results)} locals {max(len(parameters) + len(unused), len(results) - 1)}"
     for place in narrow:
-        yield from (f"LOAD local {place}", f"PUSH {-SIGN}", "LT", "JNZ outside")
-        yield from (f"LOAD local {place}", f"PUSH {SIGN}", "GTE", "JNZ outside")
+        yield from (f"LOAD local {slots[place]}", f"PUSH {-SIGN}", "LT", "JNZ outside")
+        yield from (f"LOAD local {slots[place]}", f"PUSH {SIGN}", "GTE", "JNZ outside")
     yield from stores
     for function in export.initialisers:
         yield from (*push_room, f"CALL {function_label(function)}")
-    for place in range(len(parameters)):
-        yield f"LOAD local {place}"
+    for place, slot in enumerate(slots):
+        yield f"LOAD local {slot}"
         if place in narrow:
             yield from (f"PUSH {MASK}", "AND")
+        elif place in export.pointers:
+            yield from (f"PUSH {shift}", "SUB")
     yield from (*push_room, f"CALL {function_label(export.number)}")
     yield from (f"STORE local {place}" for place in reversed(range(len(results) - 1)))
     for place, kind in enumerate(results):

@@ -27,13 +27,15 @@ class FunctionLibrary:
 
     def __init__(self, export: ExportedFunction, *, grows: bool) -> None:
         self.module = export.module
+        self.cycles_max = export.cycles_max
         self.layout = memory.place_state(self.module, grows=grows)
+        self.arguments_at = self.layout.shift + export.arguments_at if export.pointers else 0
         self.image = memory.first_image(self.module, self.layout)
         self.missing: dict[str, str] = {}
         self.needs_growth = False
         self.work = 0
         self._tables = self.module.tables()
-        self._lines = {**ROUTINES, ENTRY: list(entry_lines(export, (), (f"PUSH {ROOM_CELLS}",)))}
+        self._lines = {**ROUTINES, ENTRY: list(entry_lines(export, (), (f"PUSH {ROOM_CELLS}",), self.layout.shift))}
 
     def name_of(self, label: str) -> str | None:
         """Return the module's name for a function, or None if the translation has added it."""

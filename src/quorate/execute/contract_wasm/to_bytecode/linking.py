@@ -15,7 +15,9 @@ from quorate.language import assembler, binary, decoding
 from quorate.language.opcodes import TABLE, Immediate, Op
 
 CYCLES_MAX: Final = 1_000_000
-"""More than the longest run that can be proved, whose rows take at most three cycles each."""
+"""The cycles of a contract that takes only integers. Released proofs name contracts with this number."""
+BYTES_CYCLES_MAX: Final = 2_000_000
+"""Those of one that takes bytes. The rows of the longest proof take about five cycles each."""
 _LESS_CODE: Final = "build it with optimisation and with less data, or prove a smaller function"
 _LEAVING: Final = ("JMP", "RET", "ABORT", "STOP")
 
@@ -50,8 +52,11 @@ def without_dead_code(lines: Iterable[str]) -> Iterator[str]:
             is_alive = word not in _LEAVING
 
 
-def link(lines: Iterable[str], name: str, memory_bytes: int) -> bytes:
-    """Assemble a contract whose first function is exported as `name`. Raises NotProvable if it exceeds a limit."""
+def link(lines: Iterable[str], name: str, memory_bytes: int, arguments_at: int = 0, cycles_max: int = CYCLES_MAX) -> bytes:
+    """Assemble a contract whose first function is exported as `name`, and whose arguments lie from this address on.
+
+    Raises NotProvable if it exceeds a limit.
+    """
     kept: list[str] = []
     size_bytes = functions = 0
     for line in lines:
@@ -74,5 +79,5 @@ def link(lines: Iterable[str], name: str, memory_bytes: int) -> bytes:
         raise NotProvable(error.message, field="module", limit=error.limit, fix=_LESS_CODE) from None
     exports = (draft.exports[0]._replace(name=name),)
     return binary.encode(
-        msgspec.structs.replace(draft, exports=exports, max_memory=memory_bytes, max_cycles=CYCLES_MAX)
+        msgspec.structs.replace(draft, exports=exports, max_memory=memory_bytes, max_cycles=cycles_max, reserved=arguments_at)
     )

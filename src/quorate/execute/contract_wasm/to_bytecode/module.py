@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import cached_property
@@ -135,6 +136,15 @@ class ValidModule:
             raise _unsupported("an import whose type has the long encoding")
         self.imported_functions = [item for item in self.outline.imports if item.kind == "func"]
         self.memory_bytes = self.outline.memory_pages_min * PAGE_BYTES
+
+    def grow(self, size_bytes: int) -> ValidModule:
+        """Return the module with whole pages for this many bytes added to its initial memory. Raises NotProvable."""
+        grown = copy.copy(self)
+        grown.memory_bytes += size_bytes + -size_bytes % PAGE_BYTES
+        if grown.memory_bytes > self.memory_pages_max * PAGE_BYTES:
+            message = "the module's memory cannot grow to hold the arguments"
+            raise NotProvable(message, field="module", fix="link it with a larger --max-memory, or without one")
+        return grown
 
     def _all_sections(self) -> Iterator[tuple[int, Reader]]:
         return _parts(Reader(self.data, len(sections.MAGIC), len(self.data)))

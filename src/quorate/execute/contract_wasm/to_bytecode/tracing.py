@@ -8,13 +8,14 @@ from typing import Final
 
 from quorate.execute.contract_wasm.to_bytecode.entry import ENTRY
 from quorate.execute.contract_wasm.to_bytecode.library import FunctionLibrary
-from quorate.execute.contract_wasm.to_bytecode.linking import CYCLES_MAX, is_label
+from quorate.execute.contract_wasm.to_bytecode.linking import is_label
 from quorate.execute.contract_wasm.to_bytecode.memory import WORD_BYTES
 from quorate.execute.contract_wasm.to_bytecode.operands import STOP
+from quorate.language.arguments import place_arguments
 from quorate.language.assembler import parse_mode
 from quorate.language.binary import Binary, Function
 from quorate.language.decoding import Instruction
-from quorate.language.host import Context, Trapped
+from quorate.language.host import Argument, Context, Trapped
 from quorate.language.journal import RunJournal
 from quorate.language.machine import Machine, StackFrame
 from quorate.language.opcodes import ID_BYTES, JUMPS, Mode, Op, Trap
@@ -26,7 +27,7 @@ _HEADER: Final = re.compile(r"\.func \w+(?:/(\d+)|\(.*\)) -> (\d+)(?: locals (\d
 
 
 class TracedCall:
-    """One run, for at most `CYCLES_MAX` cycles. `lines_of` returns the assembly for a label, or None if it is missing.
+    """One run, within the contract's cycles. `lines_of` returns the assembly for a label, or None if it is missing.
 
     Attributes:
         stop: A description of the untranslatable code that ended the run, if any, and of its location.
@@ -35,7 +36,7 @@ class TracedCall:
     """
 
     def __init__(
-        self, library: FunctionLibrary, lines_of: Callable[[str], list[str] | None], arguments: Sequence[int]
+        self, library: FunctionLibrary, lines_of: Callable[[str], list[str] | None], arguments: Sequence[Argument]
     ) -> None:
         self.stop: str | None = None
         self.words: set[int] = set()
@@ -47,11 +48,14 @@ class TracedCall:
         self._targets: dict[tuple[int, str], int] = {}
         self._code: dict[int, Instruction] = {}
         memory = library.image.ljust(library.layout.total_bytes, b"\0")
-        contract = VerifiedContract(b"", Binary(len(memory), CYCLES_MAX, 0, (), (), b""), self._code, {})
-        self._machine = Machine(contract, memory, RunJournal(None, NO_CONTEXT, 0), CYCLES_MAX)
+        cells, data = place_arguments(arguments, library.arguments_at, len(memory))
+        for at, content in data:
+            memory[at : at + len(content)] = content
+        contract = VerifiedContract(b"", Binary(len(memory), library.cycles_max, 0, (), (), b""), self._code, {})
+        self._machine = Machine(contract, memory, RunJournal(None, NO_CONTEXT, 0), library.cycles_max)
         entry = self._load(ENTRY)
         assert entry is not None
-        self._machine.enter(StackFrame(entry._replace(parameters=len(arguments)), list(arguments), 0, 0))
+        self._machine.enter(StackFrame(entry._replace(parameters=len(cells)), cells, 0, 0))
         try:
             while not self._machine.ended and self.stop is None:
                 self._step()
