@@ -3,7 +3,7 @@
 //   clang --target=wasm32 -O2 -nostdlib -Wl,--no-entry loan.c -o loan.wasm
 //   quorate proof make loan.wasm repays --secret p0=4200 --arg p1=30000 --arg p2=36
 //
-// C leaves no names of parameters in a module, so they are p0, p1 and p2. Only 32-bit integers can be proved.
+// C leaves no names of parameters in a module, so they are p0, p1 and p2.
 
 // The interest of one month in hundredths of a percent, by the year of the loan.
 static const short INTEREST[] = {35, 40, 50, 65};

@@ -13,7 +13,7 @@ from random import Random
 import msgspec
 import pytest
 from tests.support.long_mode import FRESH, LARGE, LONG
-from tests.support.proof_lab import SALT, TERMS, ask
+from tests.support.proof_lab import SALT, TERMS, Case, ask
 from tests.support.repository import ROOT
 from tests.support.verification.provable_programs import provable_call
 
@@ -27,7 +27,7 @@ from quorate.model.contracts.stark import StarkStatement
 from quorate.verify.stark import wire
 from quorate.verify.stark.provable_functions import WITHOUT_PROOF, find_unprovable_instruction
 from quorate.verify.stark.statements import LAST_PROVABLE_TRAP, build_argument
-from quorate.verify.stark.system import Hidden, TracedRun, decode_traced_run, shipped
+from quorate.verify.stark.system import Hidden, TracedRun, decode_traced_run, earlier, shipped
 
 pytestmark = pytest.mark.slow
 
@@ -149,6 +149,19 @@ def test_random_programs_end_alike(batch: int) -> None:
         ends[expected[0]] += 1
     assert ends[Trap.NONE] > COMPARED // 5
     assert len(ends) >= 7, "the programs meet too few of the traps"
+
+
+@pytest.mark.parametrize("batch", range(LONG))
+def test_fused_steps_keep_every_rule_and_need_no_larger_class(batch: int) -> None:
+    """The rules compare the results and the cycles of the fused steps with the statement."""
+    runs = [(*random_call(seed), seed) for seed in seeds_of(batch)]
+    fused = [run for run in runs if reference_end(*run[:2])[0] == Trap.NONE]
+    assert len(fused) > COMPARED // 5
+    for program, call, seed in fused:
+        case = Case.of(program, call)
+        assert end_of(case.statement) == reference_end(program, call), seed
+        assert case.broken(case.traces()) == [], seed
+        assert all(case.statement.rows <= system.run(program, call).rows for system in earlier()), seed
 
 
 @pytest.mark.parametrize("batch", range(LONG))

@@ -120,7 +120,7 @@ def _cpu_order() -> Named:
 def _cpu_cycles() -> Named:
     yield "first_left", Forgery(FIVE, 5, _at((0, 0), left=1001))
     yield "next_left", Forgery(FIVE, 5, _at((2, 0), left=1000))
-    yield "last_left", Forgery(FIVE, 5, Lies(), cycles=3)
+    yield "last_left", Forgery(FIVE, 5, Lies(), cycles=2)
     yield "cannot_pay", Forgery(FIVE, Trap.OUT_OF_CYCLES, _at((2, 0), starved=1))
     for place in range(3):
         debt = Lies({(2, 0): {"starved": 0}, (3, 0): _in_one_byte("left", place, -1) | {"starved": 1}})
@@ -259,7 +259,9 @@ TOLD: Mapping[str, Forgery] = {
     "success shown as a fault of memory": _load("u8", 3, Trap.MEMORY_RANGE, {"inside": 0}),
     "abort shown as success": Forgery("PUSH 5, ABORT", 5, Lies(), is_fused=True),
     "overflow in a fused block": Forgery(f"PUSH {CELL_MAX}, PUSH 1, ADD, POP, PUSH 5, RET", 5, Lies(), is_fused=True),
-    "a fused block that cannot be paid": Forgery(LOCAL, 5, _at((1, 0), starved=0), cycles=9, cycles_max=9, is_fused=True),
+    "a fused block that cannot be paid": Forgery(
+        LOCAL, 5, _at((1, 0), starved=0), cycles=9, cycles_max=9, is_fused=True
+    ),
     "a test that changes its operand": Forgery(_TESTED, 1, _at((1, 1), c=1), is_fused=True),
     "a test with the wrong flag": Forgery(_TESTED, 7, _at((1, 1), flag=0), ends_at=7, is_fused=True),
     "a test as a comparison": Forgery(_TESTED, 1, _at((1, 1), mode3=0, c=1), is_fused=True),

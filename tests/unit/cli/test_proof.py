@@ -427,7 +427,7 @@ def test_a_wrong_argument_of_a_module_gets_a_fix_that_applies(tmp_path: Path) ->
         errors.WrongArguments, match="fix: the program has no names for its parameters, so call them p0"
     ):
         qp.make(program, "f", hidden={"card": 4})
-    with pytest.raises(errors.WrongArguments, match=r"bytes or a file; fix: .* at most 16 integers"):
+    with pytest.raises(errors.NotProvable, match=r"p0: the argument is bytes, but the module's parameter is an i64"):
         qp.make(program, "f", hidden={"p0": b"4"})
     with pytest.raises(errors.WrongArguments, match="fix: pass only the parameters"):
         qp.make(EXAMPLES / "score.py", "at_least", hidden={"card": 4})

@@ -23,7 +23,7 @@ from quorate.model.units import MIB
 from quorate.verify.stark import wasmtime_sandbox, wire
 from quorate.verify.stark.limits import ProverLimits
 from quorate.verify.stark.statements import build_argument, format_statement
-from quorate.verify.stark.system import HIDDEN_ROWS_MAX, Hidden, shipped
+from quorate.verify.stark.system import Hidden, shipped
 
 SOURCE = """
 .memory 64
@@ -173,7 +173,7 @@ def test_a_request_is_read_strictly(fields: list[wire.WireField]) -> None:
 def test_the_classes_are_those_of_the_statement_and_all_are_sound() -> None:
     found = shipped().soundness()
     assert [one.rows for one in found if not one.hidden] == list(CLASSES)
-    assert [one.rows for one in found if one.hidden] == [rows for rows in CLASSES if rows <= HIDDEN_ROWS_MAX]
+    assert [one.rows for one in found if one.hidden] == list(CLASSES)
     assert min(one.bits for one in found) >= 100
 
 

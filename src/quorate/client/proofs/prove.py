@@ -23,7 +23,14 @@ from quorate.model.serialization.codec import encode
 from quorate.verify.stark import statements
 from quorate.verify.stark.limits import ProverLimits
 from quorate.verify.stark.provable_functions import find_export, require_provable
-from quorate.verify.stark.system import LARGEST_PROOF_MEMORY_BYTES, SALT_BYTES, SANDBOX_HIDDEN_ROWS_MAX, Hidden, ProofTerms, shipped
+from quorate.verify.stark.system import (
+    LARGEST_PROOF_MEMORY_BYTES,
+    SALT_BYTES,
+    SANDBOX_HIDDEN_ROWS_MAX,
+    Hidden,
+    ProofTerms,
+    shipped,
+)
 
 HIDDEN_ROWS_MIN = 1024
 """The minimum table size if values are hidden. The size reveals a run's length, so all short runs get the same one."""

@@ -70,7 +70,13 @@ class Site:
 
     def lower(self, following: Instruction | None) -> None:
         stack, name = self.stack, self.name
-        shuffles = {"POP": (1, ()), "DUP": (1, (0, 0)), "SWAP": (2, (1, 0)), "OVER": (2, (0, 1, 0)), "ROT": (3, (1, 2, 0))}
+        shuffles = {
+            "POP": (1, ()),
+            "DUP": (1, (0, 0)),
+            "SWAP": (2, (1, 0)),
+            "OVER": (2, (0, 1, 0)),
+            "ROT": (3, (1, 2, 0)),
+        }
         if name in shuffles:
             size, order = shuffles[name]
             stack[-size:] = [stack[at - size] for at in order]

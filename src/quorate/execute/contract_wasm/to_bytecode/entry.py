@@ -103,7 +103,9 @@ def pass_bytes(export: ExportedFunction, sizes: Mapping[str, int | None]) -> Exp
     for place in pointers:
         if export.signature.params[place] != "i32":
             message = "the argument is bytes, but the module's parameter is an i64, and so is no pointer"
-            raise NotProvable(message, field=names[place], fix="pass an integer, or give the bytes to another parameter")
+            raise NotProvable(
+                message, field=names[place], fix="pass an integer, or give the bytes to another parameter"
+            )
     size_bytes = sum(size + -size % binary.ALIGNMENT for size in pointers.values())
     if size_bytes > _ARGUMENT_BYTES_MAX:
         raise too_large("bytes of arguments", _ARGUMENT_BYTES_MAX, "pass fewer")
@@ -117,7 +119,9 @@ def pass_bytes(export: ExportedFunction, sizes: Mapping[str, int | None]) -> Exp
     )
 
 
-def entry_lines(export: ExportedFunction, stores: Iterable[str], push_room: tuple[str, ...], shift: int = 0) -> Iterator[str]:
+def entry_lines(
+    export: ExportedFunction, stores: Iterable[str], push_room: tuple[str, ...], shift: int = 0
+) -> Iterator[str]:
     """Yield the contract's export. It runs `stores` before the module's code, and `push_room` before each call.
     `shift` is how far above its linear address a byte lies in the contract's memory.
 

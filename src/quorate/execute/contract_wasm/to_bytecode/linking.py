@@ -52,7 +52,9 @@ def without_dead_code(lines: Iterable[str]) -> Iterator[str]:
             is_alive = word not in _LEAVING
 
 
-def link(lines: Iterable[str], name: str, memory_bytes: int, arguments_at: int = 0, cycles_max: int = CYCLES_MAX) -> bytes:
+def link(
+    lines: Iterable[str], name: str, memory_bytes: int, arguments_at: int = 0, cycles_max: int = CYCLES_MAX
+) -> bytes:
     """Assemble a contract whose first function is exported as `name`, and whose arguments lie from this address on.
 
     Raises NotProvable if it exceeds a limit.
@@ -79,5 +81,7 @@ def link(lines: Iterable[str], name: str, memory_bytes: int, arguments_at: int =
         raise NotProvable(error.message, field="module", limit=error.limit, fix=_LESS_CODE) from None
     exports = (draft.exports[0]._replace(name=name),)
     return binary.encode(
-        msgspec.structs.replace(draft, exports=exports, max_memory=memory_bytes, max_cycles=cycles_max, reserved=arguments_at)
+        msgspec.structs.replace(
+            draft, exports=exports, max_memory=memory_bytes, max_cycles=cycles_max, reserved=arguments_at
+        )
     )
