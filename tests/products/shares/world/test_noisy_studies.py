@@ -49,13 +49,17 @@ def test_each_run_has_fresh_noise_and_is_charged_until_the_budget_is_spent():
         assert values == pytest.approx([exact] * 2, abs=7 * 373_100)
         assert spent == pytest.approx(1.47, abs=0.01)
         made = await proposed(world, "three")
-        with pytest.raises(errors.BudgetSpent, match=r"of the table staff to 1\.8.*limit: 1\.6"):
+        with pytest.raises(errors.BudgetSpent, match=r"staff's privacy loss \(epsilon\) to 1\.8.*limit: 1\.6"):
             join(made, Demands(protect="staff"), {"pay": TABLE["pay"][::-1]})
         assert not (made.folder / "b.joined").exists()
         owner = join(made, Demands(protect="staff", table_budget=2))
         assert (owner.epsilon_spent, owner.table_budget.spent) == (0, pytest.approx(1.84, abs=0.01))
         owner.withdraw()
         assert owner.table_budget.spent == spent
+        made = await proposed(world, "four")
+        for demands in (FIRST, Demands(protect="staff")):  # The lower budget stays, although its study was declined.
+            with pytest.raises(errors.BudgetSpent, match=r"limit: 1\.6"):
+                join(made, demands)
 
     play(story, providers=3, shares=True)
 
@@ -82,6 +86,8 @@ def test_an_owner_s_demands_are_honoured_or_refused():
         with pytest.raises(errors.OwnerRange, match="noise does not hide what you tell the proposer"):
             join(noisy, FIRST, {"pay": [10**6] * 30})
         join(noisy, FIRST)
+        with pytest.raises(errors.InvalidField, match="not charged to other"):
+            join(noisy, FIRST._replace(protect="other"))
         with pytest.raises(errors.RevealingPlan, match="already contributed this data"):
             join(plain, Demands())
 

@@ -44,8 +44,6 @@ class AverageOptions:
     """Instead of --range: each owner scales its vector down to at most this Euclidean length."""
     places: int | None = None
     """The decimal places to keep (default: 6)."""
-    epsilon: float | None = None
-    """The other owners add Gaussian noise for this epsilon, and a delta of 0.00001. An average needs --clip too."""
 
 
 @Parameter(name="*")
@@ -64,6 +62,8 @@ class ProposeOptions:
     """How long the owners have to join and release their keys, in hours."""
     min_rows: int | None = None
     """Have the operators suppress each result over fewer rows (default: 5, but none for a study of plain sums)."""
+    epsilon: float | None = None
+    """The other owners add Gaussian noise for this epsilon, and a delta of 0.00001. An average needs --clip too."""
     entry: str = ""
     """The function to use, if the script has several."""
 
@@ -118,13 +118,12 @@ def _proposed(study: str, owners: list[str], terms: ProposeOptions, average: Ave
     given: dict[str, Any] = {one.name: getattr(average, one.name) for one in fields(average)}
     given = {name: value for name, value in given.items() if value is not None}
     if study != AVERAGE:
-        given.pop("epsilon", None)
         for name in given if terms.least is None else (*given, "least"):
             raise errors.ContradictoryOptions(
                 f"--{name} applies only to an average, not to a script", field=name, fix=f"omit --{name}"
             )
         with as_script(Path(study)):
-            return proposing.study_of(function_in(Path(study), terms.entry)[1], terms.min_rows, average.epsilon, owners)
+            return proposing.study_of(function_in(Path(study), terms.entry)[1], terms.min_rows, terms.epsilon, owners)
     if terms.min_rows is not None:
         message = "--min-rows applies only to a script, not to an average"
         raise errors.ContradictoryOptions(message, field="min-rows", fix="omit --min-rows")
@@ -135,7 +134,7 @@ def _proposed(study: str, owners: list[str], terms: ProposeOptions, average: Ave
             fix="pass the length of the vectors, such as --size 1000, and omit --entry",
         )
     given |= {"range": numbers_of(average.range, "range")} if average.range else {}
-    return proposing.average_of(owners, proposing.AverageTerms(**given))
+    return proposing.average_of(owners, proposing.AverageTerms(**given, epsilon=terms.epsilon))
 
 
 def _field(name: str, text: str) -> None:
@@ -196,6 +195,8 @@ def join(
     budget = joiner.table_budget
     if how.agree:
         require_agreed(joiner, how.agree)
+    if table is not None:
+        joiner.require_budget()
     if not (joiner.has_joined or output.json):
         _show(joiner.reading)
     if table is not None and not (joiner.has_joined or how.yes or how.agree):
@@ -210,7 +211,7 @@ def join(
         if joiner.work.deviation and not output.json:
             _field("epsilon", f"{joiner.epsilon_spent:.3g} of {how.epsilon_budget:g} spent in all your averages")
         if budget and not output.json:
-            _field("epsilon", f"{budget.spent:.3g} of {budget.budget:g} spent in all studies of {budget.name}")
+            _field("epsilon", f"{budget.spent:.3g} of {budget.limit:g} spent in all studies of {budget.table}")
         foreground.on_interruption(f"interrupted; to resume, run {again}")
         waiting = f"up to {how.wait:g} s for the proposer's job"
         job = foreground.run(lambda: joiner.keys_when_drawn(how.wait, lambda: render.note_field("waiting", waiting)))
@@ -218,7 +219,7 @@ def join(
         reading = joiner.reading
         about = {"proposal": reading.id, "reading": reading.lines, **read}
         about |= {"opened_bits": reading.opened_bits, "parameters_from": reading.parameters_from}
-        about |= {"study_epsilon": reading.epsilon, "table_epsilon": budget.spent if budget else None}
+        about |= {"study_epsilon": reading.epsilon, "table_epsilon_spent": budget.spent if budget else None}
         render.say_json({**about, "joined": joiner.has_joined, "job": job or None, "epsilon": joiner.epsilon_spent})
     elif job:
         _field(

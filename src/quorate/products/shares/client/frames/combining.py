@@ -87,6 +87,9 @@ def _find_repeating(keys: Sequence[Cells], validate: str | None) -> list[bool]:
     if all(is_declared) or any(map(operator.gt, is_declared, may_repeat)):
         message = "the key may repeat in both tables" if all(is_declared) else f"rows_per_key contradicts {validate}"
         raise NotOnShares(message, fix="declare rows_per_key for the table with many rows, and give the other one each")
+    if keys[0].values.tracing.study_rows and may_repeat != is_declared:
+        fix = "declare that column with rows_per_key in qs.expect; or use map with a public dict"
+        raise NotOnShares("in a study, only the column that identifies people may repeat in a merge", fix=fix)
     return may_repeat
 
 

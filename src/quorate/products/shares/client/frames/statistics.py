@@ -28,14 +28,10 @@ def require_numbers(cells: Cells, name: object) -> Secret:
     if cells.categories or cells.is_identifier:
         fix = "compare it with ==, group by it, or select only the columns of numbers"
         raise NotOnShares(f"the column {name} has text, so it cannot be used as numbers", fix=fix)
-    _require_no_time(cells, name)
-    return cells.values
-
-
-def _require_no_time(cells: Cells, name: object) -> None:
     if cells.time:
         fix = "take the number of days with .dt.days" if cells.time == "duration" else "compare or subtract dates"
         raise NotOnShares(f"the column {name} has {cells.time}s, so it cannot be used as numbers", fix=fix)
+    return cells.values
 
 
 def as_mask(mask: Secret | None, column: Any) -> Any:
@@ -96,7 +92,9 @@ def add_empty_classes(groups: Grouping, keys: dict[Any, Cells], rows: Rows) -> G
 
 
 def _list_labels(cells: Cells, name: object) -> list[Any]:
-    _require_no_time(cells, name)
+    if cells.time:
+        fix = "form periods with qs.cut of the days since some date"
+        raise NotOnShares(f"the column {name} has {cells.time}s, which cannot form groups", fix=fix)
     value: Any = cells.values.value
     integers = range(value.gate.low, min(value.gate.high, value.gate.low + GROUPS_MAX) + 1)
     if cells.is_identifier or len(integers) > GROUPS_MAX:

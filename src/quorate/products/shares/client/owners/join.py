@@ -32,8 +32,9 @@ from quorate.mpc.dealer import deal_own
 from quorate.privacy.tiers import tier_named, tier_of
 from quorate.privacy.tiers.shares.input_parts import deal_seed, seal_part
 from quorate.privacy.tiers.shares.owners import owner_wraps
+from quorate.products.shares.client.owners.budgets import Budget, open_table_budget
 from quorate.products.shares.client.owners.inputs import OwnNumbers, numbers_of
-from quorate.products.shares.client.owners.noise import EPSILON_BUDGET, epsilon_of_all
+from quorate.products.shares.client.owners.noise import EPSILON_BUDGET
 from quorate.products.shares.client.owners.proposal_folder import (
     JOB,
     POLL_S,
@@ -44,7 +45,6 @@ from quorate.products.shares.client.owners.proposal_folder import (
     signed_by,
 )
 from quorate.products.shares.client.owners.proposal_summary import ProposalReading, ProposedWork
-from quorate.products.shares.client.owners.table_budget import TableBudget
 
 REPEATED = "repeated-data"  # the value of --allow that permits data that was used before
 WITHDRAWN = b"withdrawn"
@@ -108,7 +108,7 @@ class Joiner:
         self.position = position
         self.name = papers.names[position]
         self.epsilon_budget = EPSILON_BUDGET
-        self.table_budget: TableBudget | None = None
+        self.table_budget: Budget | None = None
 
     def demand(self, demands: Demands) -> None:
         """Raise RevealingPlan unless the proposal meets the owner's demands, and use its budgets from now on."""
@@ -125,14 +125,18 @@ class Joiner:
         if self.work.is_average or demands.epsilon_budget != EPSILON_BUDGET:
             message = "--protect and --table-budget are for studies, and --epsilon-budget is for averages"
             raise errors.ContradictoryOptions(message, field="protect", fix="omit the options of the other kind")
-        if not self._adds_noise:
+        if not self._study_epsilon_milli:
             fix = "ask the proposer for a study with --epsilon"
             raise errors.RevealingPlan("the proposal adds no noise for your table", field="protect", fix=fix)
-        self.table_budget = TableBudget(self._keyring, demands.protect, demands.table_budget, self._has_withdrawn)
+        self.table_budget = open_table_budget(self._keyring, self._has_withdrawn, demands.protect, demands.table_budget)
+        if self.has_joined and not self.table_budget.has_charge(self.papers.id):
+            message = f"you have already joined this study, and it was not charged to {demands.protect}"
+            raise errors.InvalidField(message, field="protect", fix="pass the same name as before, or omit --protect")
 
     @property
-    def _adds_noise(self) -> bool:
-        return bool(self.work.noise) and self.position in self.work.others
+    def _study_epsilon_milli(self) -> int:
+        """The epsilon for which this owner adds noise to a study, or 0."""
+        return self.work.noise.epsilon_milli if self.work.noise and self.position in self.work.others else 0
 
     @property
     def reading(self) -> ProposalReading:
@@ -168,7 +172,7 @@ class Joiner:
         try:
             return numbers_of(self.work, self.position, source)
         except (errors.BadTable, errors.OwnerRange, errors.RowsNotAligned) as error:
-            if self._adds_noise:
+            if self._study_epsilon_milli:
                 error.extend_fix("but noise does not hide what you tell the proposer, so better change the cells")
             raise
 
@@ -215,9 +219,9 @@ class Joiner:
             require_aligned(papers, [consent, other.signed.consent] if other else [])
         identity.require_first_keys("a consent")
         if papers.sheet.epsilon_milli:
-            self._spend()
-        elif self._adds_noise:
-            self._charge_table()
+            self._budget_of_averages.charge(papers.id, papers.sheet.epsilon_milli)
+        elif self._study_epsilon_milli:
+            self._table_budget_or_fail().charge(papers.id, self._study_epsilon_milli)
             self._note_use(numbers, {REPEATED})  # The budget bounds what repeated studies reveal.
         elif self.position in self.work.others:
             self._note_use(numbers, allow)
@@ -226,7 +230,7 @@ class Joiner:
         return msgspec.msgpack.encode(_KeptJoin(key, list(numbers.prints), encode(file), _digest_of(numbers)))
 
     def _add_noise(self, arrays: list[Any]) -> list[Any]:
-        if self._adds_noise:
+        if self._study_epsilon_milli:
             # An operator can know how each position is rounded, so a row's position must not depend on other rows.
             order = secrets.SystemRandom().sample(range(len(arrays[0])), len(arrays[0]))
             terms = self.work.list_noise_terms(self.position)
@@ -237,19 +241,25 @@ class Joiner:
         noise, asked = [gaussian(deviation, secrets.randbelow) for _ in range(array.size)], self.work.columns[0]
         return [np.clip(array + np.array(noise, np.int64), asked.low, asked.high)]
 
-    def _charge_table(self) -> None:
-        if self.table_budget is None or self.work.noise is None:
+    def require_budget(self) -> None:
+        """Raise unless a study with noise can be charged to a table. This tells the owner before it consents."""
+        if self._study_epsilon_milli and not self.has_joined:
+            self._table_budget_or_fail().require_room(self.papers.id, self._study_epsilon_milli)
+
+    def _table_budget_or_fail(self) -> Budget:
+        if self.table_budget is None:
             message = "a study with noise is charged to the privacy budget of your table, which needs a name"
             raise errors.WrongArguments(message, field="protect", fix="pass one, as in --protect patients")
-        self.table_budget.charge(self.papers.id, self.work.noise.epsilon_milli)
+        return self.table_budget
+
+    @property
+    def _budget_of_averages(self) -> Budget:
+        return Budget(self._keyring, self._has_withdrawn, self.epsilon_budget)
 
     @property
     def epsilon_spent(self) -> float:
         """The total epsilon of all noisy averages that this user has joined and not withdrawn from."""
-        return epsilon_of_all(each) if (each := self._epsilons()) else 0
-
-    def _epsilons(self) -> list[int]:
-        return [int(self._keyring.paper(one, "epsilon")) for one in self._list_active("epsilon")]
+        return self._budget_of_averages.spent
 
     def _list_active(self, step: str) -> list[Digest]:
         """Return the proposals that have a saved record of `step`, except those that this user withdrew from."""
@@ -257,23 +267,6 @@ class Joiner:
 
     def _has_withdrawn(self, proposal: Digest) -> bool:
         return self._keyring.paper(proposal, "decided") == WITHDRAWN
-
-    def _spend(self) -> None:
-        """Charge this proposal's epsilon to the user's privacy budget, once. Raises BudgetSpent."""
-        epsilon_milli, lock = self.papers.sheet.epsilon_milli, self._keyring.claim("the account of epsilon")
-        try:
-            is_paid = self._keyring.has_paper(self.papers.id, "epsilon")
-            after = epsilon_of_all(self._epsilons() + ([] if is_paid else [epsilon_milli]))
-            if not round(after, 3) <= self.epsilon_budget:
-                text = (
-                    f"this average would bring your total privacy loss (epsilon) to {after:.3g}, which exceeds your "
-                    "budget"
-                )
-                fix = "do not join, or increase --epsilon-budget"
-                raise errors.BudgetSpent(text, field="epsilon", limit=f"{self.epsilon_budget:g}", fix=fix)
-            self._keyring.keep_paper(self.papers.id, "epsilon", b"%d" % epsilon_milli)
-        finally:
-            lock.release()
 
     def _note_use(self, numbers: OwnNumbers, allow: Collection[str]) -> None:
         """Record that these columns were contributed. Reject a repeated use unless `allow` accepts it."""

@@ -20,6 +20,7 @@ from quorate.products.shares.client.tracing.routines.fixed import Fixed, concate
 from quorate.products.shares.client.tracing.routines.sorted_rows import mask_groups
 
 PASSES = 3
+"""A plan has no loops, so the rule for several margins cannot be repeated until nothing changes."""
 _KEEP_FACTORS = frozenset({"reshape", "transpose", "broadcast", "negate"})
 
 
@@ -105,9 +106,12 @@ def hide_second_groups(
     for total in grouped.totals * (PASSES if grouped.totals[1:] else 1):
         places = _arrange([values[at] for at in keys], [*map(keys.index, total.keys)])
         remainders = people.count(grouped.tables, mask_rows(total) * (1 - masks @ is_shown.as_column()))
-        hidden = _take(has_rows * (1 - is_shown), places).sum()
-        is_alone = hidden.less(2) * (1 - _take(was_shown * (1 - is_shown), places).sum().less(1))
-        is_exposed = is_alone.select(1, remainders.less(min_rows) * (1 - hidden.less(1)))
+        # The next values have one number for each cell of the total.
+        hidden_count = _take(has_rows * (1 - is_shown), places).sum()
+        second_count = _take(was_shown * (1 - is_shown), places).sum()
+        leaves_few_rows = remainders.less(min_rows) * (1 - hidden_count.less(1))
+        leaves_one_second_group = hidden_count.less(2) * (1 - second_count.less(1))
+        is_exposed = leaves_one_second_group.select(1, leaves_few_rows)
         sizes = _take(is_shown.select(counts, masks.shape[0] + 1), places)
         is_chosen = (_mark_smallest(sizes) * is_exposed).reshape(places.size)
         is_shown *= 1 - _take(is_chosen, np.argsort(places.ravel()))

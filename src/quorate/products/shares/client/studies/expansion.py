@@ -95,7 +95,12 @@ def expand(outline: StudyOutline, columns: Sequence[OwnedColumn]) -> Expansion:
         outputs = expander.run(_fill_with_zeros(columns))
     except (ValueError, IndexError, ZeroDivisionError, OverflowError) as error:  # an outline that no tracer has made
         raise BadPlan(f"the study's outline is invalid: {error}", field="outline") from None
-    results = _describe_results(outputs, columns)
+    for one in outputs:
+        layouts.require_summary(one.layout)
+    if outline.noise:
+        results = _describe_noisy_results(expander.values, expander.noise, outputs)
+    else:
+        results = _describe_results(outputs, columns)
     keys = [at for at, owned in enumerate(columns) if owned.column.rows_max]
     opened = [reveal(one.x, one.guard).at for one in outputs]
     plan, _ = expander.recording.plan(opened, [expander.inputs[at] for at in keys])
@@ -107,7 +112,7 @@ def expand(outline: StudyOutline, columns: Sequence[OwnedColumn]) -> Expansion:
     operations |= {"pairs" for one in expander.values if len(one.layout.row_axes) > 1}
     return Expansion(
         owned_plan(plan, by_owner),
-        _describe_noisy_results(expander.values, expander.noise, outputs) if outline.noise else results,
+        results,
         {name: text for text, name in (expander.glossary.definitions | expander.glossary.lists).items()},
         frozenset(operations),
         math.ceil(sum(map(_count_bits, outputs))),
@@ -193,7 +198,6 @@ def _describe_results(outputs: Sequence[_Value], columns: Sequence[OwnedColumn])
     results = Counter[str]()
     numbers_per_row = Counter[int]()
     for one in outputs:
-        layouts.require_summary(one.layout)
         results[one.formula.show(is_nested=False)] += one.x.gate.size
         for table in () if one.is_model else one.layout.summed:  # The rows of a model are counted on shares.
             numbers_per_row[table] += one.x.gate.size / sum(rows[other] for other in one.layout.summed)  # type: ignore[assignment]
@@ -216,9 +220,8 @@ def _describe_noisy_results(
             noise = f"{', '.join(_format_deviation(*pair) for pair in sizes)} on that number and those sums"
         else:
             noise = _format_deviation(variances, formula.factor)
-        results[f"{formula.show(is_nested=False)}; the noise has the standard deviation {noise}"] += values[
-            at
-        ].x.gate.size
+        text = f"{formula.show(is_nested=False)}; the noise has the standard deviation {noise}"
+        results[text] += values[at].x.gate.size
     protected = {term.owner for term in terms}
     for one in (one for one in outputs if one.owners.isdisjoint(protected)):
         results[one.formula.show(is_nested=False)] += one.x.gate.size

@@ -23,7 +23,7 @@ from quorate.products.shares.client.studies.operations import (
     MOVES,
     SUMS,
     OwnedColumn,
-    name_analysis,
+    model_of,
     require,
 )
 from quorate.products.shares.client.tracing.routines.catalogue import ARGUMENT_POINT
@@ -174,7 +174,7 @@ class Glossary:
         self, step: OutlineStep, given: Sequence[Described], results: Sequence[Fixed]
     ) -> list[Formula]:
         """Name the model once, and each coefficient by its covariate. Least squares ends with its outcome."""
-        model = name_analysis(step.operation)
+        model = model_of(step.operation)
         whole = _describe_routine(OutlineStep(model, (), ()), given, results, self._show_list)
         name = self._define(whole[0].text)
         covariates = [one.formula for one in given[len(MODEL_OPERANDS[model]) :]]
@@ -347,7 +347,7 @@ def _describe_routine(
     results: Sequence[Fixed],
     show_list: Callable[[tuple[int, ...], Fraction], str],
 ) -> list[Formula]:
-    name = name_analysis(step.operation)
+    name = model_of(step.operation)
     texts = [one.formula.show() for one in given]
     if name == "groups":
         return [Formula(f"in each group of {' and '.join(texts)}", is_atom=False)]

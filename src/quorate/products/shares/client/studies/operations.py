@@ -44,7 +44,7 @@ class OwnedColumn(NamedTuple):
     given: PlanInput
 
 
-def name_analysis(operation: str) -> str:
+def model_of(operation: str) -> str:
     """Return the name of a routine, or that of the model whose coefficients or deviance it computes."""
     return operation.partition("_")[0] if operation in _DERIVED else operation
 

@@ -15,7 +15,7 @@ import numpy as np
 from quorate.model.shares.study_outline import OutlineStep
 from quorate.mpc.plans.circuit import Gate
 from quorate.products.shares.client.studies.layouts import find_summed_rows
-from quorate.products.shares.client.studies.operations import ELEMENTWISE, MOVES, SUMS, name_analysis, require
+from quorate.products.shares.client.studies.operations import ELEMENTWISE, MOVES, SUMS, model_of, require
 from quorate.products.shares.client.studies.survey import Survey, SurveyedValue
 
 _ON_SUMMARIES = ELEMENTWISE - {"divide", "sqrt", "log", "exp", "sigmoid"} | MOVES | SUMS | {"concatenate"}
@@ -57,7 +57,7 @@ class Sensitivity(NamedTuple):
 
 def require_bounded(steps: Iterable[OutlineStep]) -> None:
     for name in (step.operation for step in steps if step.operation not in _BOUNDED):
-        what = _UNBOUNDED.get(name_analysis(name), repr(name[:40]))
+        what = _UNBOUNDED.get(model_of(name), repr(name[:40]))
         require(False, f"noise cannot protect {what}", _FIX)
 
 
@@ -138,7 +138,8 @@ class _Walk:
                 for one in step.operands
                 if one in self._nonzeros
             ]
-            self._nonzeros |= {at: min(bounds)} if bounds else {}
+            if bounds:
+                self._nonzeros[at] = min(bounds)
 
     def _add_noise(self, step: OutlineStep, at: int, given: Sequence[SurveyedValue]) -> None:
         count = next(one.gate.shape[one.layout.row_axes[0]] for one in given if one.layout.row_axes)
@@ -157,7 +158,9 @@ class _Walk:
         low, high = total.low // count, total.high // count
         each = [self._nonzeros.get(one, self._values[one].gate.size // count) for one in step.operands]
         nonzeros = prod(each) if step.operation == "matmul" else min(each)
-        return min(total.size * (high - low) ** 2, nonzeros * max((high - low) ** 2, 2 * low**2, 2 * high**2))
+        in_all_elements = total.size * (high - low) ** 2
+        in_few_groups = nonzeros * max((high - low) ** 2, 2 * low**2, 2 * high**2)  # within a group, or between two
+        return min(in_all_elements, in_few_groups)
 
 
 def _bound_cross_products(operands: Sequence[Gate]) -> Any:

@@ -156,7 +156,7 @@ class _Study:
         expansion = expand(outline, list(used.values()))
         variances = {first.outline_gates[at]: one for at, one in add_variances(expansion.noise).items()}
         second, _ = self._trace(MIN_ROWS, variances)
-        if second.outline != first.outline:
+        if (second.outline, second.outline_gates) != (first.outline, first.outline_gates):
             message = "the study's function computes something else each time that it is called"
             raise WrongArguments(message, field="study", fix="draw any random numbers outside the function")
         columns = _group_columns(used)
@@ -206,4 +206,4 @@ def _propose_column(column: Column, role: ColumnRole, expected: ExpectedTable) -
         name += ROUNDS_TO_INTEGERS
     person, rows_max = expected.rows_per_key
     categories, is_date = tuple(map(str, column.categories)), column.name in expected.dates
-    return ProposedColumn(name, column.places, categories, role, is_date, rows_max * (column.name == person))
+    return ProposedColumn(name, column.places, categories, role, is_date, rows_max if column.name == person else 0)

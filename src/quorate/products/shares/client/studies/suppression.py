@@ -22,7 +22,7 @@ from quorate.products.shares.client.studies.operations import (
     MODEL_OPERANDS,
     MOVES,
     SUMS,
-    name_analysis,
+    model_of,
     require,
 )
 from quorate.products.shares.client.studies.people import People
@@ -297,7 +297,7 @@ class Suppression:
 
     def _summarize(self, step: OutlineStep, given: Sequence[Guarded], results: Sequence[Fixed]) -> list[Guard]:
         """Guard a routine whose first operand is a mask, or a matrix of them. Its doubts are by group."""
-        name, masks = name_analysis(step.operation), given[0].x
+        name, masks = model_of(step.operation), given[0].x
         tables = next(one.layout.tables for one in given if one.layout.row_axes)
         count = partial(self._people.count, tables)
         # The routines count risk sets and events in rows. So many rows cannot belong to too few people.

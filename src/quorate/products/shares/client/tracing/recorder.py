@@ -23,7 +23,7 @@ RECORDED_STEPS_MAX = 2 * plans.PACKED_STEPS_MAX
 _OWNER_STEPS = 2  # a study adds these, to count its owners
 _WORD_BITS = 62
 _WHOLE_ARRAYS = "operate on whole arrays instead of looping over their elements"
-_FEWER_STEPS = f"{_WHOLE_ARRAYS}, and fit at most ten regressions in one job"
+_FEWER_STEPS = f"{_WHOLE_ARRAYS}, and fit at most eight regressions in one job"
 
 
 class RecordedOutline(NamedTuple):

@@ -102,7 +102,7 @@ class KeyRuns:
 
 
 def look_up(left_keys: Fixed, right_keys: Fixed, columns: Sequence[Fixed], limits: Sequence[int]) -> list[Fixed]:
-    """Return the same as `join`, for left keys that may repeat.
+    """Return the same as `join`, for left keys that may repeat. `join` stays, because released outlines have it.
 
     The left rows come from one or more tables. `limits` has two numbers for each: its rows, and the most rows that one
     key may have in it. Any further row of that key gets no match. Of right rows with one key, only the first is used.
