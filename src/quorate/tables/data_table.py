@@ -258,6 +258,10 @@ class DataTable(Mapping[str, Column]):
         """Return the decimal places that were specified for the column `name`, or None. For internal use."""
         return self._statement(self.title(name)).places
 
+    def get_stated_mark(self) -> str:
+        """Return the decimal mark that an option sets, or an empty string. For internal use."""
+        return self._options.decimal
+
     def get_stored_cells(self, name: str) -> tuple[Any, Any]:
         """Return all cells of a column and a mask of the missing ones, without using it. For internal use."""
         index = self._index(self.title(name))

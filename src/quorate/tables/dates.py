@@ -19,7 +19,7 @@ _TIME = r"(?:[T ](?P<time>[0-9][0-9:.]*(?: ?[AP]M)?))?"
 _YEAR_FIRST = re.compile(rf"([0-9]{{4}})[-/]([0-9]{{1,2}})[-/]([0-9]{{1,2}}){_TIME}")
 _YEAR_LAST = re.compile(rf"([0-9]{{1,2}})([-/.]) ?([0-9]{{1,2}})\2 ?([0-9]{{4}}){_TIME}")
 _MIDNIGHT = re.compile(r"[0:.]*|12[0:.]* ?AM")
-_AS_ISO = "save the dates as year-month-day, such as 2024-01-31"
+AS_ISO = "save the dates as year-month-day, such as 2024-01-31"
 
 
 def has_date_type(table: DataTable, name: str) -> bool:
@@ -39,7 +39,7 @@ def read_dates(table: DataTable, name: str) -> FrameColumn:
         is_day_first = _is_day_first(table, name, texts)
         days = [_count_days(text, is_day_first) for text in texts.values()]
         for at, problem in [(at, day) for at, day in zip(texts, days, strict=True) if isinstance(day, str)][:1]:
-            raise BadTable(f"{texts[at][:40]!r} {problem}", field=table.place(name, at), fix=_AS_ISO)
+            raise BadTable(f"{texts[at][:40]!r} {problem}", field=table.place(name, at), fix=AS_ISO)
         present = column_of(days or [0], view.title, 0)
         integers = np.full(len(view.rows), present.low, np.int64)
         integers[list(texts)] = days
@@ -47,6 +47,11 @@ def read_dates(table: DataTable, name: str) -> FrameColumn:
         values = replace(present, integers=integers, labels=(view.labels,), is_date=True)
         view.derived[_CACHED] = values, presence if view.is_missing.any() else None
     return FrameColumn(*view.derived[_CACHED])
+
+
+def is_order_inferred(cell: object) -> bool:
+    """Return whether the other dates of its column decide if a cell has the day or the month first."""
+    return bool((match := _YEAR_LAST.fullmatch(str(cell).strip())) and match[2] != ".")
 
 
 def _is_day_first(table: DataTable, name: str, texts: dict[int, str]) -> bool:
@@ -57,7 +62,7 @@ def _is_day_first(table: DataTable, name: str, texts: dict[int, str]) -> bool:
     if not any(int(match[3]) > 12 for match in found.values()):
         for at in [at for at, match in found.items() if int(match[1]) != int(match[3])][:1]:
             message = f"{texts[at]!r} may have the day or the month first, and no other date decides that"
-            raise BadTable(message, field=table.place(name, at), fix=_AS_ISO)
+            raise BadTable(message, field=table.place(name, at), fix=AS_ISO)
     return False
 
 

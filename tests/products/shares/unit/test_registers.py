@@ -161,3 +161,13 @@ def test_a_doubtful_date_is_named(cells, error, words, tmp_path):
 def test_what_pandas_would_do_otherwise_is_refused(analysis, words):
     with pytest.raises(NotOnShares, match=words):
         propose_study(analysis, [REGISTER, HOSPITAL])
+
+
+@pytest.mark.parametrize(("people", "income"), [("aaaaa", np.nan), ("abcde", 15)])
+def test_one_person_in_several_stacked_tables_counts_once(people, income):
+    visits = qs.expect(6, {"id": str}, rows_per_key={"id": 2})
+    register = pd.DataFrame({"id": list("abcdef"), "income": range(1, 7)})
+    expected = [qs.expect(6, {"id": str, "income": (0, 9)}), *[visits] * 5]
+    proposed = propose_study(lambda a, *others: qs.concat(others).merge(a, on="id")["income"].sum(), expected)
+    tables = [pd.DataFrame({"id": [one, *"vwxyz"]}) for one in people]
+    np.testing.assert_equal(float(run_study(proposed, [register, *tables])), income)

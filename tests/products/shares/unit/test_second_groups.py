@@ -34,6 +34,7 @@ def list_hidden(series):
         (lambda t: [(u := t[t["night"] == 1]).groupby("site").size(), u.shape[0]], ["dock", "shop"]),
         (lambda t: [qs.cut(t["age"], [-1, 2, 30, 99], labels=list("abc")).value_counts()], ["a", "b"]),
         (lambda t: [t["night"].where(t["age"] > 2).value_counts(dropna=False)], ["0.0", "nan"]),
+        (lambda t: [t.groupby("site")["pay"].sum(), t.groupby("night")["pay"].sum()], ["dock", "shop"]),
         (lambda t: [t.groupby("site")["pay"].sum(), t["age"].sum()], ["dock"]),
         (lambda t: [t[t["night"] == 1].groupby("site").size()], ["dock"]),
         (lambda t: [t[t["age"] > 1].groupby("night").size()], []),

@@ -19,7 +19,7 @@ from quorate.files.saved_text import decode_text, read_bytes
 from quorate.model.proposal_files import ColumnRole
 from quorate.model.units import DIGEST_BYTES, Digest
 from quorate.products.shares.client.owners.proposal_summary import ProposedWork
-from quorate.tables import FILE_BYTES_MAX, Column, DataTable, aligned, table
+from quorate.tables import FILE_BYTES_MAX, Column, DataTable, aligned, cell_by_cell, table
 from quorate.tables.data_table import ColumnView
 from quorate.tables.dates import read_dates
 from quorate.tables.fixed_point import show_day
@@ -85,6 +85,8 @@ def numbers_of(work: ProposedWork, position: int, source: Any) -> OwnNumbers:
             error.fix = "ask the proposer to declare more places in qs.expect, or agree on a smaller unit"
         raise
     _require_declared_places(given, columns, read)
+    if work.noise and position in work.others:
+        _require_independent_cells(given, requests)
     if given.rows != length:
         text = f"the table does not have the proposed number of rows: it has {given.rows:,}" + (
             f" after {given.dropped:,} were dropped" if given.dropped else ""
@@ -162,6 +164,19 @@ def _read_dates(given: DataTable, request: _Request) -> FrameColumn:
         fix = f"skip such rows with --missing drop, or ask the proposer for missing={[name]} in qs.expect"
         raise BadTable("the date is missing", field=given.place(name, int(found.presence.integers.argmin())), fix=fix)
     return found
+
+
+def _require_independent_cells(given: DataTable, requests: list[_Request]) -> None:
+    """Noise hides the change of one person's rows, so no cell may decide how those of other rows are read."""
+    with_values = {one.column.name for one in requests if one.role != "presence"}
+    for request in requests:
+        view = _view(given, request)
+        if request.role == "presence" and request.column.name not in with_values:
+            cell_by_cell.require_plain_gaps(given, view)
+        elif request.column.is_date:
+            cell_by_cell.require_known_order(given, view)
+        elif request.needs_values and not request.column.categories:
+            cell_by_cell.require_known_mark(given, view)
 
 
 def _require_few_rows(given: DataTable, name: str, keys: Any, limit: int) -> None:

@@ -1,7 +1,8 @@
 """Hides a second group where a hidden one would follow from a total less the groups that are shown.
 
 A sum over rows is seen as a product of factors: groups, conditions and other values. Another sum is a *total* of it if
-that has the same other values, and only some of its keys and conditions. The number of rows is a public total.
+that has the same other values, and only some of its keys and conditions. It may have further keys, because its groups
+can be added up. The number of rows is a public total.
 """
 
 from __future__ import annotations
@@ -35,6 +36,9 @@ class Factors(NamedTuple):
         keys = tuple(dict.fromkeys((*self.keys, *other.keys)))
         return Factors(keys, self.conditions | other.conditions, tuple(sorted((*self.others, *other.others))))
 
+    def keep_keys(self, keys: Sequence[int]) -> Factors:
+        return self._replace(keys=tuple(key for key in self.keys if key in keys))
+
     def is_total_of(self, grouped: Factors) -> bool:
         is_coarser = set(self.keys) < set(grouped.keys) and self.conditions <= grouped.conditions
         return is_coarser and self.others == grouped.others
@@ -53,7 +57,8 @@ def find_grouped_sums(survey: Survey) -> dict[int, GroupedSum]:
     sums = dict(_list_sums(survey))
     found = {}
     for at, (tables, factors) in sums.items():
-        candidates = dict.fromkeys([Factors(), *(other for rows, other in sums.values() if rows == tables)])
+        others = (other.keep_keys(factors.keys) for rows, other in sums.values() if rows == tables)
+        candidates = dict.fromkeys([Factors(), *others])
         if totals := [other for other in candidates if other.is_total_of(factors)]:
             found[at] = GroupedSum(tables, factors, totals)
     return found

@@ -248,6 +248,7 @@ class _Expander:
         self.grouped_sums: dict[int, GroupedSum] = {}
         self.parameters_from = {owned.owner: frozenset[str]() for owned in columns}
         self._tables = {owned.owner: owned.table for owned in columns}
+        self._rows = {owned.table: owned.given.shape[0] for owned in columns}
         self._outline = outline
         self._columns = columns
         self._rules = rules
@@ -300,6 +301,8 @@ class _Expander:
             scaled = [first.step(name, *others, attributes=step.attributes)]
         results = [x.with_point(0) for x in scaled]
         found = layouts.lay_out(step, [(one.x.gate, one.layout) for one in given], [x.gate for x in results])
+        for layout, x in zip(found, results, strict=True):
+            layouts.require_fit(layout, x.shape, self._rows)
         if name in JOINS:
             self._note_keys(step, *given[:2])
         guards = [Guard()] * len(results)

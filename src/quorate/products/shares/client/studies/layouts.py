@@ -5,13 +5,21 @@ A value may have two such axes, if it compares each row with every other.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from math import prod
 from typing import NamedTuple, TypeAlias
 
 from quorate.model.shares.study_outline import OutlineStep
 from quorate.mpc.plans.circuit import Gate
-from quorate.products.shares.client.studies.operations import BY_GROUP, ELEMENTWISE, JOINS, MOVES, OwnedColumn, require
+from quorate.products.shares.client.studies.operations import (
+    BY_GROUP,
+    ELEMENTWISE,
+    FUNCTION_OPERANDS,
+    JOINS,
+    MOVES,
+    OwnedColumn,
+    require,
+)
 
 Axis: TypeAlias = tuple[int, ...] | str
 """The tables whose rows an axis has, in their order, or one of the next two."""
@@ -61,6 +69,13 @@ def require_summary(layout: Layout) -> None:
     require(not (layout.row_axes or layout.has_parameters), _PER_ROW, "return only summaries, such as means or models")
 
 
+def require_fit(layout: Layout, shape: Sequence[int], rows: Mapping[int, int]) -> None:
+    """Check a derived layout against the value itself, so that a fault in a rule declines a study and opens no rows."""
+    require(len(layout.axes) == len(shape))
+    for axis, length in zip(layout.axes, shape, strict=True):
+        require(not isinstance(axis, tuple) or length == sum(rows[table] for table in axis))
+
+
 def lay_out(step: OutlineStep, given: Sequence[tuple[Gate, Layout]], results: Sequence[Gate]) -> list[Layout]:
     """Return the layouts of a step's results. Raises RevealingPlan."""
     layouts = [layout for _, layout in given]
@@ -68,6 +83,7 @@ def lay_out(step: OutlineStep, given: Sequence[tuple[Gate, Layout]], results: Se
     if not results[0].secret:
         require(name in ELEMENTWISE | MOVES | {"concatenate", "sum", "dot", "matmul"})
     if name in ELEMENTWISE:
+        require(len(given) == FUNCTION_OPERANDS.get(name, len(given)), f"the plan gives {name} too many operands")
         axes = _broadcast(layouts)
     elif name in MOVES:
         axes = _move(step, *given[0], results[0].shape)

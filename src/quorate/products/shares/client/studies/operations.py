@@ -8,9 +8,11 @@ from quorate.errors import RevealingPlan
 from quorate.model.job_parts.mpc_plan import PlanInput
 from quorate.model.proposal_files import ProposedColumn
 
+FUNCTION_OPERANDS = {"divide": 2, "sqrt": 1, "log": 1, "exp": 1, "sigmoid": 1}
+"""The number of operands of each elementwise routine. The checker of plans counts those of a gate."""
 ELEMENTWISE = frozenset({
     "add", "subtract", "negate", "multiply", "shift", "less", "equal", "select", "maximum", "minimum", "absolute",
-    "divide", "sqrt", "log", "exp", "sigmoid",
+    *FUNCTION_OPERANDS,
 })  # fmt: skip
 MOVES = frozenset({"reshape", "transpose", "broadcast", "slice", "take", "windows", "cumsum"})
 SUMS = frozenset({"sum", "dot", "matmul"})

@@ -5,29 +5,30 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from quorate.products.shares.client.studies.operations import OwnedColumn
-from quorate.products.shares.client.tracing.routines.fixed import Fixed
+from quorate.products.shares.client.tracing.routines.fixed import Fixed, concatenate
 from quorate.products.shares.client.tracing.routines.sorted_rows import KeyRuns
 
 
 class People:
     """`keys` has the column that identifies the people, for each table that has one. In any other table, each row is a
-    person. Somebody who is in two stacked tables counts twice."""
+    person. Equal keys in stacked tables count once, because a merge would give all of them the same row."""
 
     def __init__(self, columns: Sequence[OwnedColumn], keys: Mapping[int, Fixed]) -> None:
         self._rows = {owned.table: owned.given.shape[0] for owned in columns}
         self._rows_max = {owned.table: owned.column.rows_max for owned in columns if owned.column.rows_max}
-        self._runs = {table: KeyRuns(key) for table, key in keys.items()}
+        self._keys = keys
+        self._runs: dict[tuple[int, ...], KeyRuns] = {}
 
     @property
     def are_rows(self) -> bool:
         """Whether each row of the study is a person."""
-        return not self._runs
+        return not self._keys
 
     def repeat_in(self, tables: Sequence[int]) -> bool:
-        return any(table in self._runs for table in tables)
+        return any(table in self._keys for table in tables)
 
     def find_rows_max(self, tables: Sequence[int]) -> int:
-        return max(self._rows_max.get(table, 1) for table in tables)
+        return sum(self._rows_max.get(table, 0) for table in tables) or 1
 
     def count(self, tables: Sequence[int], masks: Fixed, axis: int = 0) -> Fixed:
         """Count the people of each mask. Its `axis` has the rows of these tables."""
@@ -35,12 +36,15 @@ class People:
             return masks.sum(axis)
         if axis:
             masks = masks.step("transpose", attributes=[axis, *(at for at in range(len(masks.shape)) if at != axis)])
-        counts, first = [], 0
+        parts, first = {}, 0
         for table in tables:
-            own = masks.rows(first, self._rows[table])
-            counts.append(self._runs[table].count_keys(own) if table in self._runs else own.sum())
+            parts[table] = masks.rows(first, self._rows[table])
             first += self._rows[table]
-        return sum(counts[1:], counts[0])
+        keyed = tuple(table for table in tables if table in self._keys)
+        if keyed not in self._runs:
+            self._runs[keyed] = KeyRuns(concatenate([self._keys[table] for table in keyed]))
+        with_keys = self._runs[keyed].count_keys(concatenate([parts[table] for table in keyed]))
+        return sum((parts[table].sum() for table in tables if table not in keyed), with_keys)
 
     def count_pairs(self, tables: Sequence[int], first: Fixed, second: Fixed) -> Fixed:
         """Count like the product of two matrices of masks, whose inner axis has the rows of these tables."""
