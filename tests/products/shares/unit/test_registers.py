@@ -151,8 +151,9 @@ def test_a_doubtful_date_is_named(cells, error, words, tmp_path):
         (lambda a, b: (b["start"] > 5).sum(), "greater of a date and another value"),
         (lambda a, b: (b["start"] + pd.Timedelta(hours=5) > b["end"]).sum(), "use whole days"),
         (lambda a, b: b["start"].dt.year.mean(), "dt.year of this column"),
-        (lambda a, b: b.groupby("start").size(), "has dates"),
+        (lambda a, b: b.groupby("start").size(), "has dates, which cannot form groups"),
         (lambda a, b: b.merge(b, on="id").shape[0], "may repeat in both tables"),
+        (lambda a, b: b.merge(a, left_on="start", right_on="born", validate="m:1"), "identifies people may repeat"),
         (lambda a, b: a.merge(b, on="id", how="left").shape[0], "unique in the right table"),
         (lambda a, b: a.merge(b, on="id", validate="1:1").shape[0], "contradicts 1:1"),
     ],
@@ -160,3 +161,13 @@ def test_a_doubtful_date_is_named(cells, error, words, tmp_path):
 def test_what_pandas_would_do_otherwise_is_refused(analysis, words):
     with pytest.raises(NotOnShares, match=words):
         propose_study(analysis, [REGISTER, HOSPITAL])
+
+
+@pytest.mark.parametrize(("people", "income"), [("aaaaa", np.nan), ("abcde", 15)])
+def test_one_person_in_several_stacked_tables_counts_once(people, income):
+    visits = qs.expect(6, {"id": str}, rows_per_key={"id": 2})
+    register = pd.DataFrame({"id": list("abcdef"), "income": range(1, 7)})
+    expected = [qs.expect(6, {"id": str, "income": (0, 9)}), *[visits] * 5]
+    proposed = propose_study(lambda a, *others: qs.concat(others).merge(a, on="id")["income"].sum(), expected)
+    tables = [pd.DataFrame({"id": [one, *"vwxyz"]}) for one in people]
+    np.testing.assert_equal(float(run_study(proposed, [register, *tables])), income)

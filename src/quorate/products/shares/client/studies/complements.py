@@ -1,7 +1,8 @@
 """Hides a second group where a hidden one would follow from a total less the groups that are shown.
 
 A sum over rows is seen as a product of factors: groups, conditions and other values. Another sum is a *total* of it if
-that has the same other values, and only some of its keys and conditions. The number of rows is a public total.
+that has the same other values, and only some of its keys and conditions. It may have further keys, because its groups
+can be added up. The number of rows is a public total.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from quorate.products.shares.client.tracing.routines.fixed import Fixed, concate
 from quorate.products.shares.client.tracing.routines.sorted_rows import mask_groups
 
 PASSES = 3
+"""A plan has no loops, so the rule for several margins cannot be repeated until nothing changes."""
 _KEEP_FACTORS = frozenset({"reshape", "transpose", "broadcast", "negate"})
 
 
@@ -33,6 +35,9 @@ class Factors(NamedTuple):
     def multiply(self, other: Factors) -> Factors:
         keys = tuple(dict.fromkeys((*self.keys, *other.keys)))
         return Factors(keys, self.conditions | other.conditions, tuple(sorted((*self.others, *other.others))))
+
+    def keep_keys(self, keys: Sequence[int]) -> Factors:
+        return self._replace(keys=tuple(key for key in self.keys if key in keys))
 
     def is_total_of(self, grouped: Factors) -> bool:
         is_coarser = set(self.keys) < set(grouped.keys) and self.conditions <= grouped.conditions
@@ -52,7 +57,8 @@ def find_grouped_sums(survey: Survey) -> dict[int, GroupedSum]:
     sums = dict(_list_sums(survey))
     found = {}
     for at, (tables, factors) in sums.items():
-        candidates = dict.fromkeys([Factors(), *(other for rows, other in sums.values() if rows == tables)])
+        others = (other.keep_keys(factors.keys) for rows, other in sums.values() if rows == tables)
+        candidates = dict.fromkeys([Factors(), *others])
         if totals := [other for other in candidates if other.is_total_of(factors)]:
             found[at] = GroupedSum(tables, factors, totals)
     return found
@@ -105,9 +111,12 @@ def hide_second_groups(
     for total in grouped.totals * (PASSES if grouped.totals[1:] else 1):
         places = _arrange([values[at] for at in keys], [*map(keys.index, total.keys)])
         remainders = people.count(grouped.tables, mask_rows(total) * (1 - masks @ is_shown.as_column()))
-        hidden = _take(has_rows * (1 - is_shown), places).sum()
-        is_alone = hidden.less(2) * (1 - _take(was_shown * (1 - is_shown), places).sum().less(1))
-        is_exposed = is_alone.select(1, remainders.less(min_rows) * (1 - hidden.less(1)))
+        # The next values have one number for each cell of the total.
+        hidden_count = _take(has_rows * (1 - is_shown), places).sum()
+        second_count = _take(was_shown * (1 - is_shown), places).sum()
+        leaves_few_rows = remainders.less(min_rows) * (1 - hidden_count.less(1))
+        leaves_one_second_group = hidden_count.less(2) * (1 - second_count.less(1))
+        is_exposed = leaves_one_second_group.select(1, leaves_few_rows)
         sizes = _take(is_shown.select(counts, masks.shape[0] + 1), places)
         is_chosen = (_mark_smallest(sizes) * is_exposed).reshape(places.size)
         is_shown *= 1 - _take(is_chosen, np.argsort(places.ravel()))
