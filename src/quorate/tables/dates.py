@@ -36,6 +36,7 @@ def read_dates(table: DataTable, name: str) -> FrameColumn:
     view = table.view(name, as_text=True)
     if _CACHED not in view.derived:
         texts = {at: str(cell).strip() for at, cell in enumerate(view.list_cells()) if not view.is_missing[at]}
+        _require_one_kind(table, name, view.list_cells())
         is_day_first = _is_day_first(table, name, texts)
         days = [_count_days(text, is_day_first) for text in texts.values()]
         for at, problem in [(at, day) for at, day in zip(texts, days, strict=True) if isinstance(day, str)][:1]:
@@ -47,6 +48,14 @@ def read_dates(table: DataTable, name: str) -> FrameColumn:
         values = replace(present, integers=integers, labels=(view.labels,), is_date=True)
         view.derived[_CACHED] = values, presence if view.is_missing.any() else None
     return FrameColumn(*view.derived[_CACHED])
+
+
+def _require_one_kind(table: DataTable, name: str, cells: list[object]) -> None:
+    """A spreadsheet that expects the other order converts the days up to 12 wrongly, and leaves the rest as text."""
+    if any(isinstance(cell, datetime.date) for cell in cells):
+        for at in [at for at, cell in enumerate(cells) if _YEAR_LAST.fullmatch(str(cell).strip())][:1]:
+            message = f"{cells[at]!r} is text among real dates, in which a spreadsheet may have swapped day and month"
+            raise BadTable(message, field=table.place(name, at), fix="import the original file again, with its order")
 
 
 def is_order_inferred(cell: object) -> bool:
@@ -73,7 +82,7 @@ def _count_days(text: str, is_day_first: bool) -> int | str:
     elif match := _YEAR_LAST.fullmatch(text):
         year, month, day = map(int, match.group(4, 3, 1) if is_day_first else match.group(4, 1, 3))
     else:
-        return "is not a date with a year of four digits"
+        return "is not a date in digits with separators and a year of four digits"
     if not _MIDNIGHT.fullmatch(match["time"] or ""):
         return "has a time of day, but only whole days can be shared"
     try:

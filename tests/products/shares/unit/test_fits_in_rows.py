@@ -58,6 +58,16 @@ def test_predictions_residuals_and_the_deviance(family):
     assert (error, found) == pytest.approx(((CASES[FAMILIES[family]] - mean).abs().mean(), deviance), rel=1e-4)
 
 
+def test_predictions_for_one_category_in_all_rows():
+    sites = sorted(set(CASES["site"]))
+
+    def analysis(t):
+        fit = qs.glm(t, FAMILIES["gaussian"], ["site"])
+        return [fit.predict(t.assign(site=site)).mean() for site in sites]
+
+    np.testing.assert_allclose(run_split(analysis, CASES), CASES.groupby("site")[FAMILIES["gaussian"]].mean(), 1e-4)
+
+
 @pytest.mark.parametrize("family", ["binomial", "poisson"])
 def test_weights_with_decimals(family):
     offset = "shift" if family == "poisson" else None

@@ -134,6 +134,7 @@ def test_dates_as_people_save_them(form, tmp_path):
         (44_000, BadTable, "a year of four digits"),
         ("2021-02-30", BadTable, "not a date of the calendar"),
         ("2021-02-03 14:30", BadTable, "has a time of day"),
+        ([date(2021, 3, 4)] + ["13/03/2021"] * (len(STAYS) - 1), BadTable, "text among real dates"),
         (None, BadTable, "the date is missing"),
         ("2031-02-03", OwnerRange, "2031-02-03 is outside .* 1950-01-01 to 2024-12-31"),
     ],

@@ -83,10 +83,14 @@ class FittedModel(FitTable):
     def _list_covariates(self, table: SecretFrame) -> Iterator[tuple[str, Any]]:
         for name, known in self.model.categories.items():
             column = table[name]
-            for label in [label for label in list_used_categories(column.cells, table.rows) if label not in known][:1]:
+            used = list_used_categories(column.cells, table.rows)
+            for label in [label for label in used if label not in known][:1]:
                 fix = "exclude it from this table by name, as from that of the fit"
                 raise NotOnShares(f"the fit has no coefficient for the category {label!r} of {name}", fix=fix)
-            yield from [(f"{name}[{label}]", column == label) for label in known[1:]] if known else [(name, column)]
+            if not known:
+                yield name, column
+            for label in known[1:]:  # After `assign(group="b")`, the column has no other category.
+                yield f"{name}[{label}]", column == label if label in used else (column == used[0]) * 0
 
     def _compute_score(self, table: SecretFrame) -> Any:
         coefficients = dict(zip(self.sample.index, self.list_coefficients(), strict=True))

@@ -26,7 +26,8 @@ EXACT_BITS_MAX = 4096
 """A fraction with more bits becomes a float, because a loop can double its length in each iteration."""
 SUPPRESSED = (
     "the operators suppressed some results, which are NaN, because they rest on too few rows or would reveal a group "
-    "that does; preview on similar tables names the rule; merge small groups, or omit rare categories and covariates"
+    "that does; preview on similar tables names the rule; merge small groups, omit rare categories and covariates, or "
+    "let the owners clean rare cells themselves"
 )
 _DENOMINATOR_MAX = 10**6
 _KEEP_NAN = frozenset({

@@ -31,7 +31,7 @@ from quorate.products.shares.client.tracing.routines.fixed import Fixed
 
 INLINE_CHARACTERS_MAX = 160
 """A longer formula gets a name, and a line of its own."""
-DEFINITIONS_MAX = 40
+DEFINITIONS_MAX = 100
 INLINE_NUMBERS_MAX = 12
 """A longer list gets a name, and a line of its own. No list is cut, because its end could hide what it opens."""
 _UNSEEN_ROUNDING = 1 << 14
@@ -188,7 +188,8 @@ class Glossary:
 
     def _define(self, text: str) -> str:
         name = self.definitions.setdefault(text, f"value{len(self.definitions) + 1}")
-        require(len(self.definitions) <= DEFINITIONS_MAX, *_TOO_INTRICATE)
+        message = f"{_TOO_INTRICATE[0]}, because it has more than {DEFINITIONS_MAX} long formulas"
+        require(len(self.definitions) <= DEFINITIONS_MAX, message, "use fewer steps, or split it into two studies")
         return name
 
     def _show_list(self, numbers: tuple[int, ...], factor: Fraction) -> str:
