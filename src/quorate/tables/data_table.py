@@ -262,6 +262,11 @@ class DataTable(Mapping[str, Column]):
         """Return the decimal mark that an option sets, or an empty string. For internal use."""
         return self._options.decimal
 
+    def has_categories(self, name: str) -> bool:
+        """Return whether a column has stated categories, or a categorical type. For internal use."""
+        title = self.title(name)
+        return self._statement(title).listed is not None or self._source.find_categories(self._index(title)) is not None
+
     def get_stored_cells(self, name: str) -> tuple[Any, Any]:
         """Return all cells of a column and a mask of the missing ones, without using it. For internal use."""
         index = self._index(self.title(name))

@@ -23,7 +23,9 @@ AS_ISO = "save the dates as year-month-day, such as 2024-01-31"
 
 
 def has_date_type(table: DataTable, name: str) -> bool:
-    """Return whether a column has dates by its type, as one of pandas does after `to_datetime`."""
+    """Return whether a column has dates by its type, as one of pandas does after `to_datetime`, and no categories."""
+    if table.has_categories(name):
+        return False
     cells, is_null = table.get_stored_cells(name)
     return bool(not is_null.all() and isinstance(cells[int(is_null.argmin())], datetime.date | np.datetime64))
 

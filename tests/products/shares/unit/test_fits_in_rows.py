@@ -166,3 +166,21 @@ def test_an_older_network_refuses_coefficients_in_rows_by_name():
     proposed = propose_study(lambda a, b: qs.glm(a, "cost", ["year"]).predict(b).mean(), [expect_like(CASES)] * 2)
     with pytest.raises(OtherVersion, match=r"coefficients in rows need protocol 15 .* has 14"):
         fit_edition(proposed, 14)
+
+
+def test_residuals_that_are_smaller_than_the_error_of_the_coefficients_are_an_error():
+    table = pd.DataFrame({"x": CASES["days"], "y": CASES["days"] * 3777.77 + RANDOM.normal(0, 0.05, ROWS)}).round(2)
+    with pytest.raises(InvalidField, match="not accurate enough to be used in rows"):
+        run_split(lambda t: ((t["y"] - qs.glm(t, "y", ["x"]).predict(t)) ** 2).sum(), table)
+
+
+@pytest.mark.parametrize(("ends", "places", "advised"), [((100, 50_000), 2, 1), ((0, 200), 6, 3)])
+def test_weights_are_not_rounded_coarsely_unless_the_proposer_declares_that(ends, places, advised):
+    def propose(places):
+        expected = qs.expect(60, {"y": (0, 1), "x": (0, 9), "w": ends}, places={"w": places})
+        fit = lambda a, b: qs.glm(qs.concat([a, b]), "y", ["x"], family="binomial", weights="w")  # noqa: E731
+        return propose_study(fit, [expected] * 2)
+
+    with pytest.raises(NotOnShares, match=rf"declare places=\{{'w': {advised}\}}"):
+        propose(places)
+    assert propose(advised).outline

@@ -13,7 +13,7 @@ from tests.support.shares.proposals import open_proposal
 from tests.support.shares.studies import encode_tables, explain, list_inputs, propose_study
 
 import quorate.shares as qs
-from quorate.errors import BadPlan, BadProposal, BadTable, RevealingPlan
+from quorate.errors import BadPlan, BadProposal, BadTable, NotOnShares, RevealingPlan
 from quorate.model.job_parts.mpc_plan import PlanInput
 from quorate.model.proposal_files import ProposedColumn
 from quorate.model.shares.study_outline import EDITION, OutlineStep, StudyNoise, StudyOutline
@@ -21,7 +21,7 @@ from quorate.mpc.plans.arrays import constant_of
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.reference import evaluate
 from quorate.products.shares.client.owners.inputs import numbers_of
-from quorate.products.shares.client.studies.expansion import _Expander, expand
+from quorate.products.shares.client.studies.expansion import _Expander, _prepare, expand
 from quorate.products.shares.client.studies.noise_terms import LIMB_BITS
 from quorate.products.shares.client.studies.operations import FUNCTION_OPERANDS, OwnedColumn
 from quorate.products.shares.client.studies.study_tracing import NOISE_COLUMN, Proposed
@@ -258,3 +258,71 @@ def test_a_lookup_that_copies_one_row_into_two_stacked_tables(tmp_path):
     keys = pd.DataFrame({"id": range(6)})
     neighbours = [[keys, keys.assign(y=[y, 0, 0, 0, 0, 0]), keys] for y in (0, 1)]
     assert holds(judge(tmp_path, lambda: by_hand(columns, [], steps, [11]), neighbours))
+
+
+TABLES = [
+    *(("a", name, 30, (0, 10), 0) for name in "ijx"),  # 0 to 2
+    *(("b", name, 30, ends, 0) for name, ends in {"id": (0, 10), "y": (0, 10), "g": (0, 2), "z": (5, 10)}.items()),
+    ("c", "id", 30, (0, 10), 0),  # 7
+    ("c", "home", 30, (0, 10), 0),
+    ("b", "keep", 30, (0, 1), 0),  # 9
+]
+GROUPS = ("groups", [5])  # 10
+SQUARES = {
+    "a protected left table": ([("lookup", [3, 0, 2], 30, 1), ("sum", [12], 0)], 10**2),
+    "a column that was looked up before": (
+        [("lookup", [7, 3, 4], 30, 1), ("lookup", [0, 8, 12], 30, 1), ("sum", [15], 0)],
+        (2 * 10) ** 2,
+    ),
+    "two lookups by different keys": (
+        [("lookup", [0, 3, 4], 30, 1), ("lookup", [1, 3, 4], 30, 1), ("add", [12, 15]), ("sum", [16], 0)],
+        (4 * 20) ** 2,
+    ),
+    "stacked left tables": (
+        [("concatenate", [0, 7], 0), ("lookup", [10, 3, 4], 30, 1, 30, 1), ("sum", [13], 0)],
+        (4 * 10) ** 2,
+    ),
+    "a change of group": ([GROUPS, ("sum", [10], 0)], 2),
+    "copies of groups": ([GROUPS, ("reshape", [10], 30, 3, 1), ("broadcast", [11], 30, 3, 4), ("sum", [12], 0)], 8),
+    "two columns by group": (
+        [GROUPS, ("transpose", [10], 1, 0), ("reshape", [4], 30, 1), ("broadcast", [12], 30, 2), ("matmul", [11, 13])],
+        2 * 2 * 10**2,
+    ),
+    "a filter in a regression": ([("linear", [9, 6, 6])], 9 * np.outer([1, 10, 10], [1, 10, 10]) ** 2),
+}
+
+
+def count_values(steps):
+    return len(TABLES) + sum(len(step[1]) if step[0] == "lookup" else 1 for step in steps)
+
+
+def find_noise(steps):
+    owned = [
+        OwnedColumn(owner, "abc".index(owner), ProposedColumn(name, 0, ()), PlanInput((rows,), *ends))
+        for owner, name, rows, ends, _ in TABLES
+    ]
+    made = tuple(OutlineStep(name, tuple(operands), tuple(attributes)) for name, operands, *attributes in steps)
+    outline = StudyOutline((), made, (count_values(steps) - 1,), 5, EDITION, StudyNoise(1000, ("b", "c")))
+    return [term for term in _prepare(outline, owned, ()).noise if term.owner == "b"]
+
+
+@pytest.mark.parametrize("name", SQUARES)
+def test_the_noise_has_the_size_that_the_specification_derives(name):
+    steps, squares = SQUARES[name]
+    (term,) = find_noise(steps)
+    np.testing.assert_allclose(np.array(term.variances, float), squares / ALLOWED**2, rtol=1e-4, atol=4)
+
+
+def test_the_flag_of_a_lookup_is_no_operand():
+    with pytest.raises(RevealingPlan, match="noise cannot protect"):
+        find_noise([("lookup", [0, 3, 4], 30, 1), ("multiply", [2, 10]), ("sum", [13], 0)])
+
+
+def test_a_routine_without_its_operands_is_an_invalid_outline():
+    with pytest.raises(BadPlan, match="outline is invalid"):
+        by_hand(COSTS, [], [("logistic_deviance", [0, 0, 0], 5, 0)], [2], has_noise=False)
+
+
+def test_a_correlation_is_refused_by_name():
+    with pytest.raises(NotOnShares, match="cov and corr are not available"):
+        propose_study(lambda a, b: (a["x"].sum(), b["x"].corr(b["x"] * b["x"])), [FEW, FEW], epsilon=1)

@@ -172,3 +172,24 @@ def test_one_person_in_several_stacked_tables_counts_once(people, income):
     proposed = propose_study(lambda a, *others: qs.concat(others).merge(a, on="id")["income"].sum(), expected)
     tables = [pd.DataFrame({"id": [one, *"vwxyz"]}) for one in people]
     np.testing.assert_equal(float(run_study(proposed, [register, *tables])), income)
+
+
+def test_dates_with_categories_stay_categories():
+    days = [date(2024, 1, 1), date(2024, 1, 2)]
+    table = pd.DataFrame({"x": range(20), "day": days * 10})
+    means = qs.program(lambda t: t.groupby("day")["x"].mean(), style="pandas").preview
+    assert means(table.assign(day=pd.Categorical(table["day"]))).tolist() == [9, 10]
+    assert means(qs.table(table, categories={"day": [*map(str, days)]})).tolist() == [9, 10]
+
+
+@pytest.mark.parametrize(("rows", "is_shown"), [(12, False), (13, True)])
+def test_a_risk_set_needs_enough_rows_for_five_people(rows, is_shown):
+    def analysis(a, b):
+        t = b[b["at"] < rows]
+        return a["x"].sum(), qs.kaplan_meier(t, "days", "event", at=[0])
+
+    columns = {"id": (0, 29), "at": (0, 29), "days": (0, 9), "event": (0, 1)}
+    expected = [qs.expect(9, {"x": (0, 9)}), qs.expect(30, columns, rows_per_key={"id": 3})]
+    table = pd.DataFrame({"id": range(30), "at": range(30), "days": 5, "event": 1})
+    curve = run_study(propose_study(analysis, expected), [pd.DataFrame({"x": range(9)}), table])[1]
+    assert np.isnan(np.array(curve, float)).all() != is_shown

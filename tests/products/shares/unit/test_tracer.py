@@ -104,7 +104,7 @@ def test_a_refusal_names_the_line_and_what_to_write(line: str, kind: type[Except
         (lambda: risk.options(places=-1), InvalidField, "places"),
         (lambda: qs.program(qs.sum).run([1, 2]), BadPlan, "a list is public"),
         (lambda: qs.program(lambda t: (t.debt, object())).run(CLIENTS), BadPlan, "has the type object"),
-        (lambda: qs.program(lambda x: sum(x)).run(np.ones(2000)), BadPlan, "whole arrays"),
+        (lambda: qs.program(lambda x: sum(x)).run(np.ones(12_000)), BadPlan, "whole arrays"),
         (lambda: qs.program(lambda x: qs.inv(x.T @ x)).preview(np.ones((3, 2))), InvalidField, "no unique solution"),
         (lambda: qs.program(lambda x: qs.inv(x.T @ x)).preview(np.ones((3, 30))), InvalidField, "no unique solution"),
     ],

@@ -60,6 +60,7 @@ def test_each_run_has_fresh_noise_and_is_charged_until_the_budget_is_spent():
         for demands in (FIRST, Demands(protect="staff")):  # The lower budget stays, although its study was declined.
             with pytest.raises(errors.BudgetSpent, match=r"limit: 1\.6"):
                 join(made, demands)
+        assert join(made, Demands(protect="guests", table_budget=1)).table_budget.spent == pytest.approx(1, abs=0.01)
 
     play(story, providers=3, shares=True)
 
@@ -94,10 +95,14 @@ def test_an_owner_s_demands_are_honoured_or_refused():
     play(story, providers=3, shares=True)
 
 
-def test_the_rows_of_a_protected_table_are_shared_in_a_random_order():
+def test_an_owner_shares_whole_rows_in_a_random_order_with_all_of_the_noise():
     async def story(world):
-        rows, _ = (await proposed(world, "one")).owner("b")._add_noise([np.arange(30)])
+        owner = (await proposed(world, "one")).owner("b")
+        rows, doubles, _ = owner._add_noise([np.arange(30), np.arange(30) * 2])
         assert sorted(rows) == list(range(30)) != list(rows)
+        assert list(doubles) == list(rows * 2)
+        draws = [owner._add_noise([np.arange(30)])[1] for _ in range(2000)]
+        assert np.std(draws) == pytest.approx(373_100, rel=0.12)  # over seven standard errors
 
     play(story, providers=3, shares=True)
 

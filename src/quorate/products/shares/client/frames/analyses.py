@@ -86,9 +86,13 @@ class _Data:
             is_valid and x.gate.high * x.unit <= COUNT_MAX, f"the range of {name} must be within 0 to a million", fix
         )
         if x.gate.high > COUNT_MAX:
+            least = max(x.gate.low * x.unit, Fraction(is_computed))
+            if not is_computed:
+                places = len(str(int(COUNT_MAX / (x.gate.high * x.unit)))) - 1
+                fix = f"declare places={{{name!r}: {places}}}, or a narrower range"
             x = drop_bits(x, max(x.gate.high.bit_length() - COUNT_MAX.bit_length() + 2, DROPPED_BITS_MIN))
             message = f"the range of {name} is too wide for weights with so many decimal places"
-            _require(x.unit <= _WEIGHT_ERROR_MAX * max(x.gate.low * x.unit, Fraction(1)), message, fix)
+            _require(x.unit <= _WEIGHT_ERROR_MAX * least, message, fix)
         return x if x.gate.low >= 0 else x.after("maximum", x.constant(0))
 
     def read_binomial(self, names: Sequence[str], weights: Scaled) -> tuple[Scaled, Scaled, bool]:

@@ -175,6 +175,9 @@ def _bound(x: Any, low: float, high: float) -> Any:
 
 def compute_covariances(columns: dict[Any, Cells], rows: Rows, *, is_correlation: bool) -> Any:
     """Return the matrix of covariances or correlations. As in pandas, each pair uses the rows that have both cells."""
+    if next(iter(columns.values())).values.tracing.noise:
+        fix = "use a linear regression, whose standard errors include the noise"
+        raise NotOnShares("cov and corr are not available in a study with noise", fix=fix)
     x = np.column_stack([require_numbers(cells, name) * 1 for name, cells in columns.items()])
     if all(cells.presence is None for cells in columns.values()):
         kept = x if rows.keep is None else x * rows.keep[:, None]

@@ -100,8 +100,11 @@ def _check_linear(used: Sequence[float], line: str, sums: Any, units: Sequence[F
     if np.isnan(sums.astype(float)).any():
         return
     rows, exact = _read_cross_products(sums, units, rest[0])
-    errors = np.array([*map(Fraction, used)], object) - _solve_linear(exact)[0]
+    estimates, _, squares = _solve_linear(exact)
+    errors = np.array([*map(Fraction, used)], object) - estimates
     spread = max(exact[-1, -1] - exact[0, -1] ** 2 / rows, units[-1] ** 2)
+    # The residuals of a close fit are far smaller than the outcome, and may be off by only 1e-3 of their own size.
+    spread = min(spread, 100 * max(squares, rows * units[-1] ** 2))
     _require_accurate(float(errors @ exact[:-1, :-1] @ errors / spread), line)
 
 

@@ -93,7 +93,7 @@ def expand(outline: StudyOutline, columns: Sequence[OwnedColumn]) -> Expansion:
     try:
         expander = _prepare(outline, columns, frozenset(Rule))
         outputs = expander.run(_fill_with_zeros(columns))
-    except (ValueError, IndexError, ZeroDivisionError, OverflowError) as error:  # an outline that no tracer has made
+    except (ValueError, TypeError, IndexError, ZeroDivisionError, OverflowError) as error:  # an outline made by hand
         raise BadPlan(f"the study's outline is invalid: {error}", field="outline") from None
     for one in outputs:
         layouts.require_summary(one.layout)
