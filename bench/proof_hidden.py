@@ -59,14 +59,16 @@ def count_rows(work: Work) -> list[int]:
 
 
 def prove(side: Installation, work: Work, calls: Sequence[dict[str, bytes]]) -> tuple[int, float]:
-    """Return the sum of the results, and the CPU time."""
+    """Return the sum of the results, and the CPU time. The last proof must be valid."""
     total, began = 0, children_cpu_s()
     for call in calls:
         words = [f"--{'arg' if at else 'secret'}={name}=0x{call[name].hex()}" for at, name in enumerate(call)]
         out = f"--out={side.home.with_suffix('.proof')}"
         made = side.quorate("proof", "make", str(work.program), work.function, *words, out, "--json")[0]
         total += int(json.loads(made)["statement"]["results"][0])
-    return total, children_cpu_s() - began
+    cpu_s = children_cpu_s() - began
+    side.quorate("verify", str(side.home.with_suffix(".proof")), f"--program={work.program}")
+    return total, cpu_s
 
 
 def install_release(top: Path) -> Installation:

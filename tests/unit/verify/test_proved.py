@@ -146,7 +146,7 @@ def test_a_tracer_that_fails_refutes_a_claim_and_ends_no_ledger() -> None:
     )
 
 
-def test_no_run_that_fits_a_table_has_more_cycles_than_a_job_may() -> None:
+def test_a_job_may_pay_for_the_dearest_instruction_in_every_row() -> None:
     dearest = max(spec.cycles for op, spec in TABLE.items() if op not in WITHOUT_PROOF)
     assert dearest * CLASSES[-1] <= CYCLES_MAX
 

@@ -178,16 +178,18 @@ def test_the_classes_are_those_of_the_statement_and_all_are_sound() -> None:
 
 
 def test_a_run_gets_the_least_class_or_the_one_that_is_asked_for() -> None:
-    assert shipped().statement(PROGRAM, Call("count", (100,)), TERMS).rows == 1024
+    assert shipped().statement(PROGRAM, Call("count", (300,)), TERMS).rows == 1024
     assert shipped().statement(PROGRAM, CALL, LARGE).rows == 65_536
     with pytest.raises(errors.ProofTooLong, match=r"needs a table of 1024 rows to be proved, .*; limit: 256"):
-        shipped().prove(PROGRAM, Call("count", (100,)), TERMS._replace(rows=256))
-    with pytest.raises(errors.InvalidField, match=r"^rows: a proof cannot have a table of 262144 rows"):
-        shipped().prove(PROGRAM, CALL, HIDING._replace(rows=262_144))
+        shipped().prove(PROGRAM, Call("count", (300,)), TERMS._replace(rows=256))
+    with pytest.raises(errors.InvalidField, match=r"^rows: a proof cannot have a table of 1048576 rows"):
+        shipped().prove(PROGRAM, CALL, HIDING._replace(rows=2**20))
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("n", "hidden", "limit"), [(70_000, (), 262_144), (20_000, ("n",), 65_536), (0, (), 262_144)])
+@pytest.mark.parametrize(
+    ("n", "hidden", "limit"), [(140_000, (), 262_144), (140_000, ("n",), 262_144), (0, (), 262_144)]
+)
 def test_a_run_that_fits_no_class_is_refused(n: int, hidden: tuple[str, ...], limit: int) -> None:
     with pytest.raises(errors.ProofTooLong, match=f"limit: {limit} rows; .*--proof quorum"):
         shipped().prove(PROGRAM, Call("count", (n,)), TERMS._replace(hidden=Hidden(hidden, SALT)))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
+from collections.abc import Sequence
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 from typing import Annotated, TypeAlias
@@ -96,10 +97,11 @@ def make(
             the bytecode is written beside the proof as .mhb.
     function
         An exported function. It must not use state, hashes, signatures, balances, LOG or EMIT. A module's function must
-        return integers, and must not execute a floating-point operation or call an import. It gets bytes as a pointer,
-        and their length in the next parameter unless you pass that too.
+        return integers, and must not execute a floating-point operation or call an import. It gets @FILE as a
+        pointer, and the next parameter is the file's length unless you pass it.
     arg
-        One public argument, as NAME=VALUE. Write bytes as text, as hexadecimal after 0x, or as @FILE. Repeatable.
+        One public argument, as NAME=VALUE. Write bytes as @FILE, or for a contract also as text or as hexadecimal
+        after 0x. Repeatable.
     opening
         Take the hidden values from this file, which `quorate proof commit` wrote, and tie the proof to that file's
         commitment.
@@ -133,9 +135,7 @@ def make(
     if bytecode is not None:
         write_whole(bytecode, made.program, secret=False)
     write_whole(path, made.data, secret=False)
-    _print_proof(made, path, bytecode, output, is_opened=opening is not None)
-    for sentence in () if output.json else planned.program.notes:
-        render.note(sentence)
+    _print_proof(made, path, bytecode, output, planned.notes, is_opened=opening is not None)
     if shows_secret(secret):
         render.note(IN_PS)
     return 0
@@ -186,10 +186,13 @@ def _progress(planned: PlannedProof) -> AbstractContextManager[object]:
     return progress
 
 
-def _print_proof(made: MadeProof, path: Path, bytecode: Path | None, output: OutputOptions, *, is_opened: bool) -> None:
+def _print_proof(
+    made: MadeProof, path: Path, bytecode: Path | None, output: OutputOptions, more: Sequence[str], *, is_opened: bool
+) -> None:
+    notes = (*more, *made.notes)
     if output.json:
         files = {"file": str(path), "bytes": len(made.data), "program_file": bytecode and str(bytecode)}
-        render.say_json({"line": made.line, "notes": made.notes, **files, "statement": plain_statement(made.statement)})
+        render.say_json({"line": made.line, "notes": notes, **files, "statement": plain_statement(made.statement)})
         return
     who = "nobody but this machine saw the hidden values"
     if is_opened or made.statement.commitment is None:
@@ -198,7 +201,7 @@ def _print_proof(made: MadeProof, path: Path, bytecode: Path | None, output: Out
     render.say(f"wrote {path}, {made.statement.rows:,} rows, {-(-len(made.data) // 1024):,} KiB; {who}")
     if bytecode is not None:
         render.note(f"wrote {bytecode}, the bytecode that the proof is about")
-    for sentence in made.notes:
+    for sentence in notes:
         render.note(sentence)
 
 

@@ -86,6 +86,8 @@ def applied(source: FileOrBytes, function: str, given: CallValues, *, public: bo
     The program is not encrypted, so it is specialised for the arguments only if they are `public`.
     """
     loaded = program_of(source, function, measure_bytes(given) if isinstance(given, Mapping) else None)
+    if isinstance(given, Mapping):
+        given = {**given, **loaded.find_missing_lengths(given)}
     contract = contract_of(loaded.binary)
     only = contract.functions[0].name if len(contract.functions) == 1 else ""
     signature = contract_calls.function_named(contract.functions, function or only)

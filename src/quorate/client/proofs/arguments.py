@@ -44,21 +44,18 @@ def value_for(name: str, given: int | bytes | str, *, takes_bytes: bool) -> Argu
         fix = "pass a number, which --secrets FILE can read from a file"
         raise WrongArguments("the value is not an integer, but bytes or a file", field=name, fix=fix)
     if not takes_bytes and not isinstance(given, int):
-        fix = "write only digits, and an unsigned number from 2^63 on as that number minus 2^64"
+        fix = (
+            "write only digits, and an unsigned number from 2^63 on as that number minus 2^64; "
+            "for a pointer of a module, pass @FILE"
+        )
         raise WrongArguments("the value is not an integer", field=name, limit="-2^63 to 2^63 - 1", fix=fix)
     check_arguments(name, [(name, takes_bytes)], [given])  # type: ignore[list-item]
     return given if isinstance(given, bytes) else int(given)
 
 
-def measure_bytes(values: NamedValues) -> dict[str, int | None]:
-    """Return the size of each value that is bytes or 0xHEX, and None for the others. A module declares no bytes."""
-    sizes: dict[str, int | None] = dict.fromkeys(values)
-    for name, given in values.items():
-        if isinstance(given, bytes):
-            sizes[name] = len(given)
-        elif isinstance(given, str) and _HEX.fullmatch(given):
-            sizes[name] = len(given) // 2 - 1
-    return sizes
+def measure_bytes(values: NamedValues) -> dict[str, int]:
+    """Return the size of each value that is bytes. A module declares no bytes, so text such as 0x30 is not any."""
+    return {name: len(given) for name, given in values.items() if isinstance(given, bytes)}
 
 
 def value_by_form(name: str, given: int | bytes | str) -> Argument:

@@ -36,11 +36,10 @@ class ProvableProgram(NamedTuple):
     has_other_functions: bool
     translation: ModuleTranslation | None = None
 
-    @property
-    def notes(self) -> list[str]:
-        """Sentences that say which parameters of a module's function got a length, and are therefore not shown."""
+    def find_missing_lengths(self, given: Collection[str]) -> dict[str, int]:
+        """Return the length of a module's bytes for each parameter that follows them, and that is not `given`."""
         lengths = self.translation.lengths if self.translation else {}
-        return [f"the module's parameter {name} got the length of {bytes_name}" for name, bytes_name in lengths.items()]
+        return {name: size for name, size in lengths.items() if name not in given}
 
     def for_run(self, arguments: Sequence[Argument], hidden: Collection[str]) -> ProvableProgram:
         """Return the program for a call whose `hidden` parameters must stay secret. It differs only for a large module,
@@ -73,7 +72,7 @@ def name_of(source: FileOrBytes, otherwise: str) -> str:
     return otherwise if isinstance(source, bytes) else os.fspath(source)
 
 
-def program_of(source: FileOrBytes, function: str, sizes: Mapping[str, int | None] | None = None) -> ProvableProgram:
+def program_of(source: FileOrBytes, function: str, sizes: Mapping[str, int] | None = None) -> ProvableProgram:
     """Load a program as bytecode. Bytecode and WebAssembly are detected by their first bytes, and source files by their
     suffix. Of a WebAssembly module, only the code that `function` needs is translated. Its parameters take integers,
     except those for which `sizes` has a number of bytes."""
@@ -94,7 +93,7 @@ def _is_module(data: bytes, path: Path) -> bool:
     return data.startswith(WASM_MAGIC) or (path.suffix.lower() == ".wat" and not data.startswith(MAGIC))
 
 
-def _translate(data: bytes, path: Path, function: str, sizes: Mapping[str, int | None]) -> ProvableProgram:
+def _translate(data: bytes, path: Path, function: str, sizes: Mapping[str, int]) -> ProvableProgram:
     from quorate.client.user_text.wasm_text import module_from_text
     from quorate.execute.contract_wasm.to_bytecode.contract import ModuleTranslation
 

@@ -21,12 +21,9 @@ from quorate.language.proof_advice import JobAdvice
 from quorate.model.contracts.stark import StarkProof, StarkStatement
 from quorate.model.serialization.codec import encode
 from quorate.verify.stark import statements
-from quorate.verify.stark.limits import ProverLimits
 from quorate.verify.stark.provable_functions import find_export, require_provable
 from quorate.verify.stark.system import (
-    LARGEST_PROOF_MEMORY_BYTES,
     SALT_BYTES,
-    SANDBOX_HIDDEN_ROWS_MAX,
     Hidden,
     ProofTerms,
     shipped,
@@ -35,7 +32,6 @@ from quorate.verify.stark.system import (
 HIDDEN_ROWS_MIN = 1024
 """The minimum table size if values are hidden. The size reveals a run's length, so all short runs get the same one."""
 NONCE_BYTES = 32
-_LARGE_LIMITS = ProverLimits(memory_bytes=2 * LARGEST_PROOF_MEMORY_BYTES)  # the prover reserves more than it touches
 
 
 class ProofOptions(msgspec.Struct, frozen=True, kw_only=True):
@@ -90,15 +86,14 @@ class PlannedProof(msgspec.Struct, frozen=True):
     program: ProvableProgram
     call: Call
     terms: ProofTerms
+    notes: tuple[str, ...] = ()
 
     def __repr__(self) -> str:
         return "PlannedProof()"  # omits the fields, which hold secrets
 
     def prove(self) -> MadeProof:
-        is_large = self.terms.hidden and (self.terms.rows or 0) > SANDBOX_HIDDEN_ROWS_MAX
-        limits = _LARGE_LIMITS if is_large else ProverLimits()
         with _keep_advice_private(has_secrets=self.terms.hidden is not None):
-            proof: StarkProof = shipped().prove(self.program.binary, self.call, self.terms, limits)
+            proof: StarkProof = shipped().prove(self.program.binary, self.call, self.terms)
         return MadeProof(encode(proof), proof.statement, self.program.binary)
 
 
@@ -169,7 +164,8 @@ def _plan_run(
         raise InvalidField(f"{options.cycles} is not a valid cycle limit", field="cycles", limit="1 to 2^63 - 1")
     cycles = min(options.cycles or CELL_MAX, binary.max_cycles)
     export = find_export(binary, function)
-    call = Call(function, _in_order(export, arguments, values, is_committed=salt is not None), cycles)
+    lengths = program.find_missing_lengths({*arguments, *values})
+    call = Call(function, _in_order(export, {**arguments, **lengths}, values, is_committed=salt is not None), cycles)
     _, purpose = purpose_of(options.challenge, options.clause) or ("", NO_PURPOSE)
     nonce = secrets.token_bytes(NONCE_BYTES) if options.nonce is None else nonce_of(options.nonce)
     hiding = Hidden(tuple(values), salt or secrets.token_bytes(SALT_BYTES)) if values else None
@@ -183,7 +179,8 @@ def _plan_run(
     if hiding and options.rows is None:
         rows = max(rows, HIDDEN_ROWS_MIN)
     shipped().require_prover(rows, hidden=bool(hiding))
-    return PlannedProof(program, call, terms._replace(rows=rows))
+    notes = tuple(f"you passed no {name}, so it is the length of the bytes before it" for name in lengths)
+    return PlannedProof(program, call, terms._replace(rows=rows), notes)
 
 
 def _in_order(export: Export, shown: NamedValues, hidden: NamedValues, *, is_committed: bool) -> tuple[Argument, ...]:
@@ -205,7 +202,8 @@ def _in_order(export: Export, shown: NamedValues, hidden: NamedValues, *, is_com
         raise WrongArguments(
             f"the function has no parameter {unknown[0][:80]!r}", field="arguments", limit=takes, fix=fix
         )
+    values = {name: value_for(name, given[name], takes_bytes=kinds[name] is ArgumentKind.BYTES) for name in given}
     if missing := [name for name in kinds if name not in given]:
         fix = f"add --arg {missing[0]}=... or --secret {missing[0]}=..."
         raise WrongArguments(f"the call has no value for {', '.join(missing)}", field="arguments", limit=takes, fix=fix)
-    return tuple(value_for(name, given[name], takes_bytes=kind is ArgumentKind.BYTES) for name, kind in kinds.items())
+    return tuple(values[name] for name in kinds)

@@ -7,7 +7,7 @@ unknown proof system, the outcome is `unauthenticated`, as for a receipt that is
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
@@ -22,6 +22,7 @@ from quorate.client.proofs.programs import BYTECODE_SUFFIX, FileOrBytes, name_of
 from quorate.client.proofs.purposes import NO_PURPOSE, nonce_of, purpose_of
 from quorate.errors import BadProof
 from quorate.execute.contract_wasm.to_bytecode.mark import is_cut_short
+from quorate.files.file_formatting import plural
 from quorate.files.proof_files import PROOF_FILE_BYTES_MAX
 from quorate.files.saved_text import read_bytes
 from quorate.language.binary import Binary, address_of
@@ -238,7 +239,7 @@ class _ProofChecker:
 
     def _load_program(self, source: FileOrBytes) -> bytes:
         try:
-            sizes = {one.name: one.size if one.kind == "bytes" else None for one in self.statement.arguments}
+            sizes = {one.name: one.size for one in self.statement.arguments if one.kind == "bytes"}
             program = programs.program_of(source, self.statement.function, sizes)
             binary = program.binary
             if program.translation is not None and not program.translation.is_whole:
@@ -247,7 +248,8 @@ class _ProofChecker:
                 binary = program.translation.for_statement(shown)
         except (errors.UnknownFunction, errors.NotProvable, errors.ProofTooLong) as error:
             raise BadProof(error.message, field="function") from None
-        self.notes += program.notes
+        if program.translation is not None:
+            self._compare_pointers(sizes, program.translation.lengths)
         if program.has_other_functions and self.expected.function is None:
             self.chosen.append("the function")
         # These traps are limits of the bytecode, not of WebAssembly. Only a module that `translate_plain` (the simple
@@ -257,6 +259,21 @@ class _ProofChecker:
         if program.translation is not None and (self.statement.trap, self.statement.code) == (Trap.ABORTED, 1):
             self.notes.append("code 1 means that an argument does not fit an i32, so the module has not run")
         return self._same_program(binary, name_of(source, "yours"))
+
+    def _compare_pointers(self, sizes: Mapping[str, int], lengths: Mapping[str, int]) -> None:
+        """A module does not declare which parameters are pointers, so the maker of the proof has chosen that."""
+        for name, size in sizes.items():
+            if not isinstance(self.expected.arguments.get(name, b""), bytes):
+                message = f"the proof passes the address of {plural(size, 'byte')} as {name}, and you expect a number"
+                raise BadProof(message, field=f"arguments.{name}", fix=f"to demand bytes, pass --arg {name}=@FILE")
+            self.notes.append(f"the module got {name} as the address of {plural(size, 'byte')}")
+        for one in self.statement.arguments:
+            is_free = one.name in lengths and one.name not in self.expected.arguments
+            if is_free and statements.decode_argument(one) != lengths[one.name]:
+                self.notes.append(
+                    f"{one.name} is not shown to be the length of the bytes before it; if it should be, demand "
+                    f"--arg {one.name}={lengths[one.name]}"
+                )
 
     def _same_program(self, binary: bytes, name: str) -> bytes:
         if address_of(binary) != self.statement.program:

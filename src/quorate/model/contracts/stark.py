@@ -12,7 +12,7 @@ from quorate.model.units import KIB, Bytes32, Count, Hash, Word
 PROOF_BYTES_MAX = 1536 * KIB
 ARGUMENT_BYTES_MAX = 1024 * KIB
 CYCLES_MAX: Final = 1 << 22
-"""The maximum fuel of a proved job. A run with more cycles does not fit into the largest execution table."""
+"""The maximum fuel of a proved job. That is 16 for each row of the largest table, where programs use about five."""
 PROVE_MS: Final = 300_000
 """The default `prove_ms`: enough for the largest table on a busy machine."""
 

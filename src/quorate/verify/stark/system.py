@@ -51,6 +51,7 @@ VERIFY_MEMORY_BYTES: Final = 1024 * MIB
 _RUN_FUEL: Final = 200_000_000_000
 _RUN_MEMORY_BYTES: Final = 2048 * MIB
 _WIDEST_LIMITS: Final = ProverLimits()
+_LARGE_LIMITS: Final = ProverLimits(memory_bytes=2 * LARGEST_PROOF_MEMORY_BYTES)  # it reserves more than it touches
 _SHORTER: Final = JobAdvice("prove a shorter run")
 _REFUTATIONS: Final = {
     "program": ("program", "the bytecode loader rejects the program"),
@@ -205,6 +206,8 @@ class ProofSystem:
         arguments, secrets = _split_arguments(program, call, terms.hidden)
         statement = self._build_statement(program, call, terms, arguments, secrets)
         self.require_prover(statement.rows, hidden=bool(secrets.values), limits=limits)
+        if limits == _WIDEST_LIMITS and secrets.values and statement.rows > SANDBOX_HIDDEN_ROWS_MAX:
+            limits = _LARGE_LIMITS
         fields = ["prove", *wire.statement_fields(program, statement), value_digest(statement), *secrets.fields()]
         return StarkProof(statement, self.request_proof(*fields, os.urandom(32), limits=limits))
 
@@ -411,7 +414,8 @@ def _choose_table_class(run: TracedRun, wanted: int | None) -> TableClass:
             limit=f"one of {', '.join(map(str, CLASSES))}",
         )
     if run.rows is None:
-        message = f"the run has {run.steps} steps, and does not fit the largest tables"
+        length = "has not ended at its limit of cycles" if run.trap == Trap.OUT_OF_CYCLES else f"has {run.steps} steps"
+        message = f"the run {length}, and does not fit the largest tables"
         raise errors.ProofTooLong(message, field="rows", limit=f"{CLASSES[-1]} rows", fix=_SHORTER)
     if wanted is not None and wanted < run.rows:
         raise errors.ProofTooLong(

@@ -19,6 +19,8 @@ from quorate.client.drafting.toolchains import rust_target
 from quorate.client.proofs.prove import plan
 from quorate.errors import NotProvable, ProofTooLong, UnsupportedMachine, WrongArguments
 from quorate.language.host import Call
+from quorate.language.opcodes import Trap
+from quorate.language.verify import load
 from quorate.model.contracts.stark import StarkProof
 from quorate.model.serialization.codec import decode, encode
 from quorate.verify.stark.system import ProofSystem, shipped
@@ -84,14 +86,14 @@ def test_bytes_arrive_as_they_do_from_a_host(module, sizes):
     a, b = (Random(size).randbytes(size) for size in sizes)
     expected = (call_in_wasmtime(module, "f", a, -5, b),)
     assert run_hidden(module, "f", {"k": -5, "b": b}, {"a": a}).results == expected
-    assert run_hidden(module, "f", {"k": -5, "b": b, "a": "0x" + a.hex()}, {}).results == expected
+    assert run_hidden(module, "f", {"k": -5, "b": b, "a": a}, {}).results == expected
     assert run_hidden(module, "f", {"k": -5}, {"b": b, "a": a}).results == expected
 
 
 def test_a_length_that_is_passed_is_used_and_shown():
     statement = run_hidden(module_with(), "f", {"m": 2, "k": 0, "b": b"xy"}, {"a": b"abcd"})
     assert statement.results == (call_in_wasmtime(module_with(), "f", b"ab", 0, b"xy"),)
-    assert [one.name for one in statement.arguments] == ["a", "m", "k", "b"]
+    assert [one.name for one in statement.arguments] == ["a", "m", "k", "b", "n"]
 
 
 @pytest.mark.parametrize("module", [module_with(), module_with(1, LARGE, UNUSED)], ids=["whole", "large"])
@@ -101,18 +103,63 @@ def test_a_proof_binds_the_opening_and_the_public_bytes(module):
     expected = qp.Expected(result=call_in_wasmtime(module, "f", b"secret", 1, b"open"), commitment=opening.commitment)
     check = qp.verify(proof.data, module, expected)
     assert check
-    assert "the module's parameter m got the length of a" in check.notes
+    assert "the module got a as the address of 6 bytes" in check.notes
+    for demanded, holds in (({"m": 6, "b": b"open"}, True), ({"m": 5}, False), ({"b": "0x6f70656e"}, False)):
+        assert bool(qp.verify(proof.data, module, qp.Expected(arguments=demanded))) == holds
     assert b"secret" not in proof.data + proof.program
     true = decode(proof.data, StarkProof)
-    a, k, b = true.statement.arguments
-    for arguments in ((a, k, replace(b, value=b"opem")), (replace(a, size=5), k, b)):
+    a, m, k, b, n = true.statement.arguments
+    for arguments in ((a, m, k, replace(b, value=b"opem"), n), (replace(a, size=5), m, k, b, n)):
         forged = replace(true, statement=replace(true.statement, arguments=arguments))
         assert qp.verify(encode(forged), module).outcome == "invalid"
 
 
+@pytest.mark.parametrize("size", [0, 7, 8, 16])
+def test_a_zero_follows_each_value(size):
+    module = wasm(f"""(module (memory 1) (func (export "f") (param $a i32) (param $b i32) (result i32 i32)
+        (i32.load8_u offset={size} (local.get $a)) (i32.load8_u offset=8 (local.get $b))))""")
+    assert run_hidden(module, "f", {"b": b"y" * 8}, {"a": b"x" * size}).results == (0, 0)
+
+
+def test_bytes_do_not_pass_for_the_number_that_a_verifier_expects():
+    proof = qp.make(EXAMPLES / "gcd.wat", "gcd", {"a": b"48", "b": 18})
+    for number in ("48", "0x3438", 48):
+        check = qp.verify(proof.data, EXAMPLES / "gcd.wat", qp.Expected(arguments={"a": number}))
+        assert (check.outcome, "you expect a number" in check.line) == ("invalid", True)
+    assert any("demand --arg b=2" in note for note in qp.verify(proof.data, EXAMPLES / "gcd.wat").notes)
+
+
+def test_hidden_bytes_decide_whether_a_run_is_provable_but_not_its_bytecode():
+    calls = "".join(
+        f"(if (i32.eq (i32.load8_u (local.get $a)) (i32.const {at})) (then (call $u{at})))" for at in range(255)
+    )
+    module = module_with(1, calls, UNUSED)
+
+    def translate(byte):
+        return plan(module, "f", {"k": 0, "b": b""}, {"a": bytes([byte])}, qp.ProofOptions()).program.binary
+
+    assert translate(0) == translate(1) == translate(255)
+    with pytest.raises(NotProvable, match="a call of u254"):
+        translate(254)
+
+
+def test_an_integer_after_bytes_must_fit_its_type():
+    binary = plan(module_with(), "f", {"k": 0, "b": b""}, {"a": b"x"}, qp.ProofOptions()).program.binary
+    for arguments in ((b"x", 1, 2**31, b"", 0), (b"x", 1, 0, b"", 2**32)):
+        assert shipped().run(binary, Call("f", arguments))[:2] == (Trap.ABORTED, 1)
+    assert load(binary).binary.max_cycles == 2_000_000
+
+
+def test_the_largest_hidden_class_gets_more_memory(monkeypatch, native_prover):
+    monkeypatch.setattr(ProofSystem, "request_proof", lambda *_, limits: b"%d" % limits.memory_bytes)
+    planned = plan(module_with(), "f", {"k": 0, "b": b""}, {"a": b"x"}, qp.ProofOptions(rows=262_144))
+    assert int(shipped().prove(planned.program.binary, planned.call, planned.terms).proof) > 7 * 2**30
+    assert planned.notes[0].startswith("you passed no m,")
+
+
 def test_a_job_passes_bytes_too():
     found = applied(module_with(), "f", {"a": b"abc", "k": 1, "b": b""}, public=True)
-    assert shipped().run(found.loaded.binary, Call("f", (b"abc", 1, b""))).results == (
+    assert shipped().run(found.loaded.binary, Call("f", (b"abc", 3, 1, b"", 0))).results == (
         call_in_wasmtime(module_with(), "f", b"abc", 1, b""),
     )
 
@@ -122,14 +169,14 @@ def test_a_job_passes_bytes_too():
     [
         (module_with(most=1), {"a": b"x"}, NotProvable, "cannot grow to hold the arguments"),
         (module_with(), {"a": bytes(5 << 20)}, NotProvable, "bytes of arguments"),
-        (module_with(), {"a": "text"}, WrongArguments, "a: the value is not an integer"),
+        (module_with(), {"a": "0x30"}, WrongArguments, "a: the value is not an integer.*pass @FILE"),
         (module_with(), {"a": bytes(30_000)}, ProofTooLong, "fix: "),
     ],
     ids=["fixed memory", "5 MiB", "text", "too long"],
 )
 def test_what_cannot_be_proved_is_refused_before_proving(module, hidden, error, text):
     with pytest.raises(error, match=text):
-        plan(module, "f", {"k": 0, "b": b""} | ({"m": 1} if hidden == {"a": "text"} else {}), hidden, qp.ProofOptions())
+        plan(module, "f", {"k": 0, "b": b""}, hidden, qp.ProofOptions())
 
 
 def test_the_largest_hidden_class_names_the_command_that_builds_its_prover(monkeypatch):
@@ -153,7 +200,7 @@ def test_the_example_in_rust_counts_a_word(tmp_path, monkeypatch):
     flags = ["--target", rust_target(tmp_path), "--crate-type=cdylib", "-O", "-Cstrip=debuginfo"]
     subprocess.run(["rustc", *flags, EXAMPLES / "words.rs"], cwd=tmp_path, check=True)
     hidden = {"p0": b"The other, the third. " * 47}
-    assert run_hidden(tmp_path / "words.wasm", "count", {"p2": b"the"}, hidden).results == (94,)
+    assert run_hidden(tmp_path / "words.wasm", "count", {"p2": b"the\r\n"}, hidden).results == (94,)
 
 
 @pytest.mark.usefixtures("native_prover")

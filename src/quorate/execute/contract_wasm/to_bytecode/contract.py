@@ -98,23 +98,23 @@ def _stop_other_calls(library: FunctionLibrary, chosen: dict[str, list[str]], li
 class ModuleTranslation:
     """Translates one exported function to a contract. A call of the contract either ends exactly like that call on a
     fresh instance of the module, or never ends. Raises NotProvable, UnknownFunction, TooLarge, NotWasm or
-    MalformedModule. For a call with bytes, `sizes` has the size of each argument by name, or None for an integer.
+    MalformedModule. For a call with bytes, `sizes` has the size of those arguments by name.
 
     Attributes:
         binary: The contract for any arguments. Unless `is_whole`, proofs use the result of `for_statement` instead.
         is_whole: Whether `binary` contains all code that the function can reach.
         parameter_types: The module's type for each parameter of the contract.
-        lengths: The parameters that get the length of some bytes, each with the name of those.
+        lengths: The length of the bytes before it, for each parameter that follows bytes and is an integer.
     """
 
-    def __init__(self, module: bytes, function: str, sizes: Mapping[str, int | None] | None = None) -> None:
+    def __init__(self, module: bytes, function: str, sizes: Mapping[str, int] | None = None) -> None:
         self._export = export = pass_bytes(find_exported(ValidModule(module), function), sizes or {})
-        names, types = export.parameter_names, export.signature.params
-        self.parameter_types = tuple(kind for place, kind in enumerate(types) if place not in export.lengths)
-        self.lengths = {names[place]: names[place - 1] for place in sorted(export.lengths)}
-        self._sizes = [(sizes or {}).get(name) for name in names if name not in self.lengths]
+        self.parameter_types = export.signature.params
+        self._sizes = [export.sizes.get(place) for place in range(len(self.parameter_types))]
+        followers = zip(export.parameter_names[1:], self._sizes, self._sizes[1:], strict=False)
+        self.lengths = {name: size for name, size, own in followers if size is not None and own is None}
         self._selection: _Selection | None = None
-        binary = None if export.pointers else translate_plain(export)
+        binary = None if export.sizes else translate_plain(export)
         if binary is None:
             self._selection = self._select(likely=())
             binary = self._selection.binary

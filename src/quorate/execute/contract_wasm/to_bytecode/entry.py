@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
+from types import MappingProxyType
 from typing import Final, NamedTuple
 
 from quorate.errors import NotProvable, UnknownFunction
@@ -23,20 +24,19 @@ _ARGUMENT_BYTES_MAX: Final = 4 * MIB
 class ExportedFunction(NamedTuple):
     """The function with the index `number` that a module exports as `name`.
 
-    `pointers` are the places of the parameters that point to bytes, and `lengths` of those that get the length of the
-    bytes before them. The bytes lie from the linear address `arguments_at` on.
+    `sizes` has the number of bytes for the place of each parameter that points to some. They lie from the linear
+    address `arguments_at` on.
     """
 
     module: ValidModule
     name: str
     number: int
-    pointers: frozenset[int] = frozenset()
-    lengths: frozenset[int] = frozenset()
+    sizes: Mapping[int, int] = MappingProxyType({})
     arguments_at: int = 0
 
     @property
     def cycles_max(self) -> int:
-        return BYTES_CYCLES_MAX if self.pointers else CYCLES_MAX
+        return BYTES_CYCLES_MAX if self.sizes else CYCLES_MAX
 
     @property
     def parameter_names(self) -> list[str]:
@@ -91,13 +91,13 @@ def find_exported(source: ValidModule, function: str) -> ExportedFunction:
     return ExportedFunction(source, function, exports[function][1])
 
 
-def pass_bytes(export: ExportedFunction, sizes: Mapping[str, int | None]) -> ExportedFunction:
-    """Return the function for a call with these arguments. Bytes have their size, and an integer has None.
+def pass_bytes(export: ExportedFunction, sizes: Mapping[str, int]) -> ExportedFunction:
+    """Return the function for a call in which these arguments are bytes, with these sizes.
 
     Raises NotProvable if a parameter for bytes is no pointer, or if the memory has no room for them.
     """
     names = export.parameter_names
-    pointers = {place: size for place, name in enumerate(names) if (size := sizes.get(name)) is not None}
+    pointers = {place: sizes[name] for place, name in enumerate(names) if name in sizes}
     if not pointers:
         return export
     for place in pointers:
@@ -106,17 +106,30 @@ def pass_bytes(export: ExportedFunction, sizes: Mapping[str, int | None]) -> Exp
             raise NotProvable(
                 message, field=names[place], fix="pass an integer, or give the bytes to another parameter"
             )
-    size_bytes = sum(size + -size % binary.ALIGNMENT for size in pointers.values())
-    if size_bytes > _ARGUMENT_BYTES_MAX:
+    if sum(pointers.values()) > _ARGUMENT_BYTES_MAX:
         raise too_large("bytes of arguments", _ARGUMENT_BYTES_MAX, "pass fewer")
-    lengths = {place for place, name in enumerate(names) if place - 1 in pointers and name not in sizes}
-    module = export.module
-    return export._replace(
-        module=module.grow(size_bytes),
-        pointers=frozenset(pointers),
-        lengths=frozenset(lengths),
-        arguments_at=module.memory_bytes,
-    )
+    grown = export.module.grow(_place_bytes(pointers)[1])
+    return export._replace(module=grown, sizes=pointers, arguments_at=export.module.memory_bytes)
+
+
+def _place_bytes(sizes: Mapping[int, int]) -> tuple[dict[int, int], int]:
+    """Return the offsets of the values that must be copied, and the room for all.
+
+    A string in C ends at a zero. The machine leaves none between a value of whole words and the next one.
+    """
+    end = sum(size + -size % binary.ALIGNMENT for size in sizes.values()) + binary.ALIGNMENT
+    copies = {}
+    for place, size in list(sizes.items())[:-1]:
+        if size % binary.ALIGNMENT == 0:
+            copies[place], end = end, end + size + binary.ALIGNMENT
+    return copies, end
+
+
+def _copy_words(slot: int, size: int, address: int) -> Iterator[str]:
+    """Copy the bytes to which a local points, and let it point to the copy."""
+    yield from (f"PUSH {size}", f"copy{slot}:", "DUP", f"JZ copied{slot}", f"PUSH {binary.ALIGNMENT}", "SUB")
+    yield from ("DUP", f"PUSH {address}", "ADD", "OVER", f"LOAD local {slot}", "ADD", "LOAD i64", "STORE i64")
+    yield from (f"JMP copy{slot}", f"copied{slot}:", "POP", f"PUSH {address}", f"STORE local {slot}")
 
 
 def entry_lines(
@@ -128,16 +141,18 @@ def entry_lines(
     An i32 argument out of range aborts. Wrapped, it would differ from the number that the proof's statement shows.
     """
     parameters, results = export.signature
-    given = {place: name for place, name in enumerate(export.parameter_names) if place not in export.lengths}
-    narrow = [place for place in given if parameters[place] == "i32" and place not in export.pointers]
-    listed = ", ".join(f"{name}: {'bytes' if place in export.pointers else 'int'}" for place, name in given.items())
-    # Bytes take two locals: their address, and their length. The module does not always get the second.
-    unused = export.pointers - {place - 1 for place in export.lengths}
-    slots = [place + sum(other < place for other in unused) for place in range(len(parameters))]
-    yield f".func {ENTRY}({listed}) -> {len(results)} locals {max(len(parameters) + len(unused), len(results) - 1)}"
+    sizes = export.sizes
+    narrow = [place for place, kind in enumerate(parameters) if kind == "i32" and place not in sizes]
+    names = enumerate(export.parameter_names)
+    listed = ", ".join(f"{name}: {'bytes' if place in sizes else 'int'}" for place, name in names)
+    # Bytes take two locals: their address, and their length.
+    slots = [place + sum(other < place for other in sizes) for place in range(len(parameters))]
+    yield f".func {ENTRY}({listed}) -> {len(results)} locals {max(len(parameters) + len(sizes), len(results) - 1)}"
     for place in narrow:
         yield from (f"LOAD local {slots[place]}", f"PUSH {-SIGN}", "LT", "JNZ outside")
         yield from (f"LOAD local {slots[place]}", f"PUSH {SIGN}", "GTE", "JNZ outside")
+    for place, offset in _place_bytes(sizes)[0].items():
+        yield from _copy_words(slots[place], sizes[place], shift + export.arguments_at + offset)
     yield from stores
     for function in export.initialisers:
         yield from (*push_room, f"CALL {function_label(function)}")
@@ -145,7 +160,7 @@ def entry_lines(
         yield f"LOAD local {slot}"
         if place in narrow:
             yield from (f"PUSH {MASK}", "AND")
-        elif place in export.pointers:
+        elif place in sizes:
             yield from (f"PUSH {shift}", "SUB")
     yield from (*push_room, f"CALL {function_label(export.number)}")
     yield from (f"STORE local {place}" for place in reversed(range(len(results) - 1)))

@@ -29,7 +29,7 @@ class FunctionLibrary:
         self.module = export.module
         self.cycles_max = export.cycles_max
         self.layout = memory.place_state(self.module, grows=grows)
-        self.arguments_at = self.layout.shift + export.arguments_at if export.pointers else 0
+        self.arguments_at = self.layout.shift + export.arguments_at if export.sizes else 0
         self.image = memory.first_image(self.module, self.layout)
         self.missing: dict[str, str] = {}
         self.needs_growth = False

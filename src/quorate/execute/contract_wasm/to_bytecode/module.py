@@ -234,7 +234,7 @@ class ValidModule:
             if mode == _PASSIVE or self.imported_memory:
                 yield None, self.data[start : reader.at]
                 continue
-            if not 0 <= address <= self.memory_bytes - (reader.at - start):
+            if not 0 <= address <= self.outline.memory_pages_min * PAGE_BYTES - (reader.at - start):
                 raise MalformedModule("a data segment is outside the module's memory", field="module")
             yield address, self.data[start : reader.at]
 
