@@ -1,4 +1,4 @@
-"""The README's examples and its table of flows run in their order, in one shell and on one local network."""
+"""The README's examples and the tour's table of flows run in their order, in one shell and on one local network."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ from tests.support.repository import ROOT
 from quorate.cli.command_tree import app
 
 README = (ROOT / "README.md").read_text(encoding="utf-8")
+TOUR = (ROOT / "docs/guides/start/tour.md").read_text(encoding="utf-8")
 TIMEOUT_S = 600
 INSTALLATION = {". .venv/bin/activate", 'pip install -e "${CLONE}[models]"'}
 """A test must not change the environment in which it runs, so it requires the effects of these commands instead."""
@@ -43,10 +44,10 @@ OUTPUTS = {
 
 def read_flows() -> dict[str, str]:
     """Return the command of each row of the table, by the text of the row's link."""
-    table = README.partition("| flow and guide | command |\n| --- | --- |\n")[2].partition("\n\n")[0]
+    table = TOUR.partition("| flow and guide | command |\n| --- | --- |\n")[2].partition("\n\n")[0]
     flows: dict[str, str] = {}
     for line in table.splitlines():
-        row = re.fullmatch(r"\| \[(?P<name>[^]]+)\]\(docs/guides/[^|`]+ \| `(?P<command>[^`]+)` \|", line)
+        row = re.fullmatch(r"\| \[(?P<name>[^]]+)\]\([\w./-]+\.md[^|`]+ \| `(?P<command>[^`]+)` \|", line)
         assert row, f"this row needs a guide and one command: {line}"
         assert row["name"] not in flows
         flows[row["name"]] = row["command"]
@@ -89,7 +90,7 @@ def test_the_help_the_package_and_the_site_open_as_the_readme_does() -> None:
 def test_the_examples_and_every_flow_run(checkout: Path) -> None:
     require_containers()
     importlib.import_module("tests.support.models.onnx_models")  # skips without the extra
-    examples = [command for block in blocks(README) if block.kind == "text" for command in commands(block)]
+    examples = [command for block in blocks(README + TOUR) if block.kind == "text" for command in commands(block)]
     with native_visible("python-small"), Shell(checkout, os.environ | {"QUORATE_GATEWAY_PORT": "0"}) as shell:
         for command in examples:
             if command.text not in INSTALLATION:
