@@ -26,6 +26,7 @@ def asked_for(*, is_average: bool) -> SimpleNamespace:
     sheet = SimpleNamespace(key="", clip=0, salt=bytes(32))
     columns = [Column("a", None, 1, 0, 10**5)]
     return SimpleNamespace(
+        noise=None,
         rounded_to_integers=set(),
         is_average=is_average,
         shapes=[(3,)],
