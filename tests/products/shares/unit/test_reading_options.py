@@ -27,6 +27,7 @@ def asked_for(*, is_average: bool) -> SimpleNamespace:
     columns = [Column("a", None, 1, 0, 10**5)]
     return SimpleNamespace(
         noise=None,
+        list_key_limits=lambda position: {},
         rounded_to_integers=set(),
         is_average=is_average,
         shapes=[(3,)],
