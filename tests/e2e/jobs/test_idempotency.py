@@ -7,6 +7,7 @@ import os
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from typing import Any
 
 import pytest
 from tests.support.long_mode import sample
@@ -118,11 +119,11 @@ def test_the_same_bytes_sent_twice_are_one_job(network: Network, client: Quorate
     sent: list[bytes] = []
     send = ApiClient.send
 
-    async def recording(self: ApiClient, method: str, path: str, body: bytes | None = None, wait_ms: int = 0) -> bytes:
+    async def recording(self: ApiClient, method: str, path: str, body: bytes | None, *more: Any) -> bytes:
         if (method, path) == ("POST", "/v1/jobs"):
             assert body is not None
             sent.append(body)
-        return await send(self, method, path, body, wait_ms)
+        return await send(self, method, path, body, *more)
 
     ApiClient.send = recording  # type: ignore[method-assign]
     try:

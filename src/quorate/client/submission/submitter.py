@@ -37,7 +37,9 @@ from quorate.client.submission.large_jobs import add_sealing_time, assume_data_s
 from quorate.client.submission.placement import Placer
 from quorate.client.submission.spot_checks import is_drawn
 from quorate.client.transport.api_client import ApiClient
+from quorate.client.transport.repetition import follows_loss
 from quorate.client.transport.response_checks import error_without_result, status_of
+from quorate.client.transport.upload_progress import UploadProgress
 from quorate.client.user_text.user_warnings import print_warning
 from quorate.crypto.digests import KEY_BYTES, blob_digest
 from quorate.crypto.sealing import sealed_bytes
@@ -563,7 +565,7 @@ class Submitter:
 
     def _clean_up(self, sealed: Sequence[SealedJob], key: str, error: QuorateError) -> None:
         """Delete the local records of jobs that the node refused. Keep them if it may have accepted the jobs."""
-        if not isinstance(error, (UserError, PeerError)):
+        if follows_loss(error) or not isinstance(error, (UserError, PeerError)):
             return
         for job in sealed:
             self._keyring.drop(job.job_id)
@@ -581,11 +583,12 @@ class Submitter:
         large = {digest: blob for digest, blob in inputs.items() if len(blob) > INLINE_BYTES_MAX}
         missing = await self._missing(programs | large)
         inline = [blob for digest, blob in inputs.items() if digest not in large]
-        for digest, blob in missing.items():
-            if len(blob) > INLINE_BYTES_MAX or digest in libraries:
+        uploads = {key: blob for key, blob in missing.items() if len(blob) > INLINE_BYTES_MAX or key in libraries}
+        inline += [blob for digest, blob in missing.items() if digest not in uploads]
+        progress = UploadProgress(self.upload_progress, sum(map(len, uploads.values())))
+        for digest, blob in uploads.items():
+            with progress.track(len(blob)):
                 await self._api.ask(endpoints.put_blob, NamedBlob(digest.hex(), blob))
-            else:
-                inline.append(blob)
         return tuple(dict.fromkeys(inline))
 
     async def _missing(self, blobs: dict[Digest, bytes]) -> dict[Digest, bytes]:

@@ -25,7 +25,7 @@ from quorate.home.keys import ensure_user_identity
 from quorate.messaging.signed_transactions import own_registration
 from quorate.model.responses.access_views import SessionView
 from quorate.model.serialization.codec import encode
-from quorate.model.users.access import JoinTenant
+from quorate.model.users.access import JoinTenant, SignInOrder
 
 ELSEWHERE = "join under an empty QUORATE_HOME"
 OTHER_KEY = f"{ELSEWHERE}; or run quorate key new NAME --for-tenant, then join with --as NAME"
@@ -72,8 +72,12 @@ async def join_tenant(invitation: str, home: str | Path = "", user: str = USER) 
 
 async def ask_to_join(api: ApiClient, key: SignInKey, secret: bytes, draw: RandomBytes) -> SessionView:
     registration = own_registration(key.identity, key.network, draw)
-    proof = key.answer(await api.ask(access.challenge, None))
-    return await api.ask(access.join_tenant, JoinTenant(secret, proof, registration.transaction, registration.stamp))
+
+    async def send_join(proof: SignInOrder) -> SessionView:
+        order = JoinTenant(secret, proof, registration.transaction, registration.stamp)
+        return await api.ask(access.join_tenant, order)
+
+    return await api.prove_identity(key, send_join)
 
 
 def _require_free(site: Path, folder: Path, line: InvitationLine) -> None:

@@ -1,7 +1,7 @@
 """Sends requests to the node's API (its "door"), and turns its error responses back into exceptions.
 
-Every request is idempotent, so it is retried once if the connection breaks. A tenant's client signs in whenever it has
-no session, and waits when the node rate-limits it.
+A request whose connection is lost is sent again on a new one, if `repetition` says that this is safe. A tenant's client
+signs in whenever it has no session, and waits when the node rate-limits it.
 """
 
 from __future__ import annotations
@@ -10,7 +10,8 @@ import asyncio
 import contextlib
 import ssl
 import time
-from collections.abc import AsyncGenerator, AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
+from functools import partial
 from http import HTTPStatus
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
@@ -24,8 +25,10 @@ from quorate.api.endpoints import BlobName, Endpoint, access
 from quorate.api.error_codes import error_of
 from quorate.api.http_forms import BODY, JobChanges, Parameters, form_of
 from quorate.client.transport.connection import Broken, Connection, HttpAnswer, parse_address
+from quorate.client.transport.repetition import Repetition, classify_request, follows_loss
 from quorate.crypto.signing import Identity
 from quorate.errors import (
+    Fix,
     MalformedBytes,
     NoNetwork,
     NotSignedIn,
@@ -44,10 +47,15 @@ from quorate.model.units import Digest
 from quorate.model.users.access import DoorAddress, SignIn, SignInOrder
 
 ANSWER_S = 60.0
-"""The timeout for a response, in addition to the time that the request asks the node to wait."""
+"""The longest silence during a request, in addition to the time that the request asks the node to wait."""
 CONNECTIONS_MAX = 16
 TRIES = 8
 """The most attempts at a request that the node refuses because of its rate limit or an expired session."""
+RESEND_PAUSES_S = (0.0, 1.0, 2.0, 4.0, 8.0, 15.0)
+"""The pause before each new attempt at a request whose connection was lost. A Unix socket gets only the first."""
+SILENCES_MAX = 2
+"""A request fails when so many of its attempts have timed out. A Unix socket is never lost silently, so it gets one."""
+REOPEN_S = 1.0
 RETURN_S, RETURN_STEP_S = 30.0, 0.2
 """How long and how often to poll a node that stopped responding. A supervisor restarts it within seconds."""
 
@@ -72,6 +80,14 @@ class SignInKey(NamedTuple):
                 fix="ask the node's owner for a new invitation",
             )
         return signed_in(self.identity, challenge, self.url)
+
+
+class _Request(NamedTuple):
+    method: str
+    path: str
+    body: bytes | None
+    timeout_s: float
+    repetition: Repetition
 
 
 class ApiClient:
@@ -125,7 +141,7 @@ class ApiClient:
         assert endpoint.gives is not bool, "its answer has no body to read"
         path, body = request_of(endpoint, request)
         try:
-            answer: A = _read(endpoint.gives, await self.send(endpoint.method, path, body, wait_ms))
+            answer: A = _read(endpoint.gives, await self.send(endpoint.method, path, body, wait_ms, endpoint.name))
         except UserError as error:
             if error.field == "path" and error.message.startswith(f"{HTTPStatus.NOT_FOUND.phrase}: "):
                 fix = "on the node's machine, run quorate node stop, install this release, and run quorate node start"
@@ -152,27 +168,46 @@ class ApiClient:
     async def get(self, digest: Digest) -> bytes:
         return await self.ask(endpoints.get_blob, BlobName(digest.hex()))
 
-    async def send(self, method: str, path: str, body: bytes | None = None, wait_ms: int = 0) -> bytes:
+    async def send(self, method: str, path: str, body: bytes | None = None, wait_ms: int = 0, name: str = "") -> bytes:
+        """Send a request and return the response's body. The endpoint's `name` decides whether it may be repeated."""
+        request = _Request(method, path, body, ANSWER_S + wait_ms / 1000, classify_request(method, name))
         tries = 0
-        while True:
-            used = await self._session()
-            try:
-                return await self._send(method, path, body, used, ANSWER_S + wait_ms / 1000)
-            except (NotSignedIn, TooFast) as error:
-                await self._prepare_retry(error, used, tries := tries + 1)
+        with _reporting_losses(request) as losses:
+            while True:
+                used = await self._session()
+                try:
+                    return await self._send(request, used, losses)
+                except (NotSignedIn, TooFast) as error:
+                    await self._prepare_retry(error, used, tries := tries + 1)
 
     async def _session(self) -> str:
         """Return the Authorization header for the next request, signing in first if necessary."""
         async with self._signing:
             if self._key and not self._authorization:
-                order = self._key.answer(await self._ask_anonymous(access.challenge, None))
-                self._authorization = f"Bearer {(await self._ask_anonymous(access.sign_in, order)).token}"
+                session = await self.prove_identity(self._key, partial(self._ask_anonymous, access.sign_in))
+                self._authorization = f"Bearer {session.token}"
             return self._authorization
 
-    async def _ask_anonymous(self, endpoint: Endpoint[Q, A], request: Q) -> A:
-        answer: A = _read(
-            endpoint.gives, await self._send(endpoint.method, *request_of(endpoint, request), "", ANSWER_S)
-        )
+    async def prove_identity(self, key: SignInKey, send_proof: Callable[[SignInOrder], Awaitable[A]]) -> A:
+        """Sign a new challenge of the node, and pass it to `send_proof`.
+
+        The node accepts each challenge once. If its response was lost, it refuses the copy, and we sign another.
+        """
+        tries = 1
+        while True:
+            proof = key.answer(await self._ask_anonymous(access.challenge, None))
+            try:
+                return await send_proof(proof)
+            except NotSignedIn as error:
+                if not follows_loss(error) or tries == TRIES:
+                    raise
+            tries += 1
+
+    async def _ask_anonymous(self, endpoint: Endpoint[Q, A], fields: Q) -> A:
+        repetition = classify_request(endpoint.method, endpoint.name)
+        request = _Request(endpoint.method, *request_of(endpoint, fields), ANSWER_S, repetition)
+        with _reporting_losses(request) as losses:
+            answer: A = _read(endpoint.gives, await self._send(request, "", losses))
         return answer
 
     async def _prepare_retry(self, error: NotSignedIn | TooFast, used: str, tries: int) -> None:
@@ -184,36 +219,49 @@ class ApiClient:
         elif self._authorization == used:
             self._authorization = ""
 
-    async def _send(self, method: str, path: str, body: bytes | None, session: str, timeout_s: float) -> bytes:
+    async def _send(self, request: _Request, session: str, losses: list[Exception]) -> bytes:
+        """Send a request until a response arrives, and add the error of each attempt without one to `losses`."""
+        is_local = isinstance(self._target, Path)
+        pauses_s = list(RESEND_PAUSES_S[:1] if is_local else RESEND_PAUSES_S)
+        silences_left = 1 if is_local else SILENCES_MAX
         async with self._slots:
-            try:
-                answer = await self._answer(method, path, body, timeout_s, session)
-            except Broken:
-                # Whatever broke this connection has probably broken the idle ones too.
-                self._drop_idle()
-                answer = await self._resend(method, path, body, timeout_s, session)
+            if request.repetition is Repetition.UNSAFE:
+                pauses_s = []
+                self._drop_idle()  # its only attempt must not go to a connection that the node has closed meanwhile
+            while True:
+                try:
+                    answer = await self._answer(request.method, request.path, request.body, request.timeout_s, session)
+                    break
+                except TimeoutError as loss:
+                    losses.append(loss)
+                    silences_left -= 1
+                    if not pauses_s or not silences_left:
+                        raise _timeout_error() from None
+                except Broken as loss:
+                    losses.append(loss)
+                    if not pauses_s:
+                        raise self._lost_error() from None
+                except NoNetwork as error:
+                    # Wait only for a network that has dropped this request, and not for a node that is down.
+                    is_refused = isinstance(error.__cause__, ConnectionRefusedError) or error.retry_after_s
+                    if not losses or not pauses_s or is_refused:
+                        raise
+                self._drop_idle()  # whatever broke this connection has probably broken the idle ones too
+                if pause_s := pauses_s.pop(0):
+                    await asyncio.sleep(pause_s)
         if answer.status >= 400:
             raise error_of(answer.body, answer.status)
         return answer.body
 
-    async def _resend(
-        self, method: str, path: str, body: bytes | None, timeout_s: float, session: str = ""
-    ) -> HttpAnswer:
-        try:
-            return await self._answer(method, path, body, timeout_s, session)
-        except Broken:
-            raise self._unreachable_error() from None
-
     async def _answer(
         self, method: str, path: str, body: bytes | None, timeout_s: float, session: str = ""
     ) -> HttpAnswer:
-        connection = self._idle.pop() if self._idle else await self._connect()
+        connection = self._take_idle() or await self._connect()
         connection.authorization = session
         try:
             answer = await connection.ask(method, path, body, timeout_s, self.answer_bytes_max)
-        except TimeoutError:
-            connection.close()
-            raise _timeout_error() from None
+            if answer.status == HTTPStatus.REQUEST_TIMEOUT:
+                raise Broken("the node gave up on a request that had stalled")
         except BaseException:
             connection.close()
             raise
@@ -224,7 +272,10 @@ class ApiClient:
         return answer
 
     async def events(self, path: str) -> AsyncGenerator[bytes, None]:
-        """Yield the lines of server-sent events until the node ends the stream."""
+        """Yield the lines of server-sent events until the stream ends. The caller then opens it again.
+
+        A stream from another machine also ends if it has worked and is then lost.
+        """
         tries = 0
         while True:
             used = await self._session()
@@ -240,13 +291,15 @@ class ApiClient:
         async with self._slots:
             connection = await self._connect()
             connection.authorization = session
+            may_reopen = False
             try:
                 async for line in _lines(connection, path):
+                    may_reopen = not isinstance(self._target, Path)
                     yield line
-            except TimeoutError:
-                raise _timeout_error() from None
-            except Broken:
-                raise self._unreachable_error() from None
+            except (TimeoutError, Broken) as loss:
+                if not may_reopen:
+                    raise (self._lost_error() if isinstance(loss, Broken) else _timeout_error()) from None
+                await asyncio.sleep(REOPEN_S)
             finally:
                 connection.close()
 
@@ -270,12 +323,27 @@ class ApiClient:
             raise WrongNetwork(
                 message, field="door", fix="ask the node's owner for its address and certificate, and correct door.json"
             ) from None
-        except OSError:
-            raise self._unreachable_error() from None
+        except OSError as error:
+            raise self._unreachable_error() from error
+
+    def _take_idle(self) -> Connection | None:
+        while self._idle:
+            connection = self._idle.pop()
+            if connection.is_reusable:
+                return connection
+            connection.close()
+        return None
 
     def _drop_idle(self) -> None:
         while self._idle:
             self._idle.pop().close()
+
+    def _lost_error(self) -> NoNetwork:
+        if isinstance(self._target, Path):
+            return self._unreachable_error()
+        return NoNetwork(
+            f"the connection to {self._target} was lost", field="door", fix="try again, or contact the node's owner"
+        )
 
     def _unreachable_error(self) -> NoNetwork:
         if not isinstance(self._target, Path):
@@ -285,6 +353,22 @@ class ApiClient:
         return NoNetwork(
             f"no node responds on {self._target}", field="QUORATE_HOME", fix=start_command(self._target.parent.parent)
         )
+
+
+@contextlib.contextmanager
+def _reporting_losses(request: _Request) -> Iterator[list[Exception]]:
+    """Collect the errors of attempts without a response. If the request fails after one, say that it may have run."""
+    losses: list[Exception] = []
+    try:
+        yield losses
+    except QuorateError as error:
+        if not losses:
+            raise
+        if request.repetition is not Repetition.HARMLESS:
+            error.message += "; a response is missing, so it is not known whether the node carried out the request"
+            effect = "quorate list shows the job" if request.path == endpoints.submit.path else "it took effect"
+            error.fix = Fix.join("; ", (f"first check whether {effect}", error.advice))
+        raise error from losses[-1]
 
 
 def request_of(endpoint: Endpoint[Q, Any], request: Q) -> tuple[str, bytes | None]:
