@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fcntl
 import hashlib
 import json
 import shutil
@@ -15,8 +16,6 @@ from threading import Thread
 from typing import Any
 
 import pytest
-
-from quorate.files.private import await_lock
 
 SDK = Path(__file__).resolve().parents[2] / "sdk" / "typescript"
 TOOLS = SDK / "node_modules" / ".bin"
@@ -40,7 +39,7 @@ def run(*command: str | Path, given: str = "", folder: Path = SDK) -> str:
 def install_packages(folder: Path) -> None:
     """Run `npm ci` unless the packages are there. A process that finds another one at it waits for the end."""
     with (folder / "package-lock.json").open() as turnstile:
-        await_lock(turnstile.fileno())
+        fcntl.flock(turnstile, fcntl.LOCK_EX)
         if not (folder / "node_modules" / ".package-lock.json").exists():  # npm writes this file last
             run("npm", "ci", "--prefer-offline", folder=folder)
 
@@ -51,7 +50,7 @@ def build() -> None:
     tsc rewrites each file in place, so it must not run while a test of another process imports them."""
     install_packages(SDK)
     with (SDK / "tsconfig.json").open() as turnstile:
-        await_lock(turnstile.fileno())
+        fcntl.flock(turnstile, fcntl.LOCK_EX)
         if not STAMP.exists() or STAMP.read_text() != _hash_build():
             run(TOOLS / "tsc")
             STAMP.parent.mkdir(exist_ok=True)

@@ -19,13 +19,12 @@ from typing import Any, NamedTuple, TypeVar
 from blake3 import blake3
 
 from quorate.errors import WorldError
+from quorate.files.operating_system import FILE_MODE, sync_folder
 from quorate.files.private import (
-    FILE_MODE,
     ProcessLock,
     create_private_file,
     make_private_folder,
     sync_descriptor,
-    sync_folder,
     world_error,
     write_all,
 )

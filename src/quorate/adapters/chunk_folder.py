@@ -13,7 +13,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from quorate.files.free_space import measure_free_bytes
-from quorate.files.private import make_private_folder, open_private_replacement, sync_folder, world_error
+from quorate.files.operating_system import sync_folder
+from quorate.files.private import make_private_folder, open_private_replacement, world_error
 from quorate.model.units import Digest
 
 _UNFINISHED = "unfinished"  # the temporary file name of a chunk that is being written

@@ -8,14 +8,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from quorate.files.keys import read_secret
-from quorate.files.private import (
-    create_private_file,
-    make_private_folder,
-    sync_descriptor,
-    sync_folder,
-    world_error,
-    write_all,
-)
+from quorate.files.operating_system import sync_folder
+from quorate.files.private import create_private_file, make_private_folder, sync_descriptor, world_error, write_all
 
 _UNFINISHED = ".new"  # the suffix of a file that is being written
 _OPEN_AT_ONCE = 64

@@ -17,7 +17,8 @@ from typing import IO
 from blake3 import blake3
 
 from quorate.errors import DiskFull
-from quorate.files.private import FILE_MODE, create_private_file, make_private_folder, sync_folder
+from quorate.files.operating_system import FILE_MODE, sync_folder
+from quorate.files.private import create_private_file, make_private_folder
 from quorate.model.networks.node_departure import bad_backup
 
 FORM = b"quorate backup 1 "  # the start of the zip's comment; the digest of the content follows

@@ -11,7 +11,6 @@ import contextlib
 import ipaddress
 import logging
 import re
-import resource
 import socket
 from email.utils import formatdate
 from functools import partial
@@ -28,11 +27,14 @@ from uvicorn.server import ServerState
 
 from quorate.api.error_responses import raw_error_response
 from quorate.errors import MalformedBytes, QuorateError, TooFast, TooSlow
+from quorate.files.operating_system import IS_WINDOWS
 from quorate.model.units import KIB
 
 CLOSE_S = 1
 KEEP_ALIVE_S = 75
 HEAD_BYTES_MAX = 16 * KIB
+_INTERNET = (socket.AF_INET, socket.AF_INET6)
+_SELECTED_SOCKETS_MAX = 512  # of `select` on Windows
 _TCP_NOTSENT_LOWAT = getattr(socket, "TCP_NOTSENT_LOWAT", 25)  # conda's Python lacks this constant
 STEP_BYTES = 64 * KIB
 ACCEPTS_AT_ONCE = 32
@@ -194,7 +196,7 @@ class _Connections:
                 # The process is out of file descriptors. The next tick resumes accepting.
                 asyncio.get_running_loop().remove_reader(listener.fileno())
                 return
-            is_for_many = listener.family == socket.AF_UNIX or peer[0] == self._limits.proxy
+            is_for_many = listener.family not in _INTERNET or peer[0] == self._limits.proxy
             self._admit(plain, "" if is_for_many else address_group(peer[0]))
 
     def _admit(self, plain: socket.socket, address: str) -> None:
@@ -214,10 +216,11 @@ class _Connections:
                     )
                     plain.recv(HEAD_BYTES_MAX)  # unread bytes would reset the connection
             return
-        if plain.family != socket.AF_UNIX:
+        if plain.family in _INTERNET:
             plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             # Otherwise the kernel buffers megabytes for a slow reader, which hides how slowly it reads.
-            plain.setsockopt(socket.IPPROTO_TCP, _TCP_NOTSENT_LOWAT, STEP_BYTES)
+            if not IS_WINDOWS:
+                plain.setsockopt(socket.IPPROTO_TCP, _TCP_NOTSENT_LOWAT, STEP_BYTES)
         connection = _Connection(self, address, plain)
         self._all[connection] = self._by_address.setdefault(address, {})[connection] = None
 
@@ -304,6 +307,10 @@ def address_group(host: str) -> str:
 
 def affordable(connections: int) -> int:
     """Raise the limit of open files as far as needed and allowed, and return how many of `connections` fit."""
+    if IS_WINDOWS:
+        return min(connections, _SELECTED_SOCKETS_MAX // FILES_PER_CONNECTION)
+    import resource
+
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     files = max(soft, min(hard, FILES_PER_CONNECTION * connections))
     resource.setrlimit(resource.RLIMIT_NOFILE, (files, hard))

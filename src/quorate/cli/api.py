@@ -47,7 +47,7 @@ def api(*, port: int = PORT, output: OutputOptions = PLAIN) -> int:
         The port to listen on at 127.0.0.1; 0 picks a free one.
     """
     check_port(port)
-    return foreground.with_client(lambda client: _serve(client, port, output))
+    return foreground.with_client(lambda client: _serve(client, port, output), is_server=True)
 
 
 async def _serve(client: Client, port: int, output: OutputOptions) -> int:

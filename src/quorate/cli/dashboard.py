@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import os
 import signal
+import threading
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
@@ -17,6 +18,7 @@ from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.client.keys.keyring import USER
 from quorate.dashboard.sign_in import CODE_S, BrowserSession
+from quorate.files.operating_system import IS_WINDOWS, is_terminal
 from quorate.home.config import home_folder
 
 if TYPE_CHECKING:
@@ -49,7 +51,7 @@ def dashboard(*, port: int = PORT, output: OutputOptions = PLAIN) -> int:
         The port to listen on at 127.0.0.1; 0 picks a free one. From another machine, use ssh -L 7171:127.0.0.1:7171.
     """
     check_port(port)
-    return foreground.run(lambda: _serve(port, output))
+    return foreground.run(lambda: _serve(port, output), is_server=True)
 
 
 def check_port(port: int) -> None:
@@ -97,13 +99,14 @@ async def serve_pages(
 def _on_enter(then: Callable[[], None]) -> None:
     """Call `then` whenever the user presses Enter. Only a terminal is read: other stdin may be a shell script."""
 
-    def read() -> None:
-        with contextlib.suppress(OSError):
-            if os.read(0, 1024):
-                then()
-                return
-        asyncio.get_running_loop().remove_reader(0)
+    loop = asyncio.get_running_loop()
 
-    if os.isatty(0):
-        signal.signal(signal.SIGTTIN, signal.SIG_IGN)  # in the background, reading would stop this process
-        asyncio.get_running_loop().add_reader(0, read)
+    def read() -> None:
+        with contextlib.suppress(OSError, RuntimeError):  # the terminal or the event loop has been closed
+            while os.read(0, 1024):
+                loop.call_soon_threadsafe(then)
+
+    if is_terminal(0):
+        if not IS_WINDOWS:
+            signal.signal(signal.SIGTTIN, signal.SIG_IGN)  # in the background, reading would stop this process
+        threading.Thread(target=read, daemon=True).start()

@@ -27,6 +27,7 @@ from quorate.errors import (
     WorldError,
     join_lines,
 )
+from quorate.files.operating_system import build_linux_error, ignore_programs_here, lacks_unix, refuse_on_windows
 
 if TYPE_CHECKING:
     from quorate.client.local.places import Place
@@ -35,6 +36,8 @@ USAGE = 2
 INTERNAL = 70
 INTERRUPTED = 130
 _GLOBAL_OPTIONS = ("--home", "--as")
+_NEED_LINUX = ("demo", "localnet", "runtime", "network", "node", "ledger", "publish", "rerun", "agent", "gateway")
+"""The commands that start a node or a jail. Other commands refuse the options that do."""
 _NO_OPTIONS = ("job", "program", "script", "here", "QUORATE_HOME")
 """Error fields that are omitted from a job command's error line, because they add no information."""
 
@@ -43,6 +46,7 @@ def main(arguments: Sequence[str] | None = None, place: Place | None = None) -> 
     """Run one command, and return its exit code. A preloaded ("warm") process passes its ready workers in `place`."""
     given = list(sys.argv[1:] if arguments is None else arguments)
     code = 0
+    ignore_programs_here()
     broken_pipe.outlive_readers()
     try:
         code = _run(given, place)
@@ -91,6 +95,8 @@ def _run(given: list[str], place: Place | None) -> int:
     except Exception as error:
         if os.environ.get("QUORATE_DEBUG"):
             raise
+        if lacks_unix(error):
+            return ended_with(build_linux_error("this command"), given)
         message = (
             f"error: Quorate has a bug, which raised {type(error).__name__}; fix: rerun with QUORATE_DEBUG=1 to see "
             "the traceback, and report it"
@@ -112,6 +118,8 @@ def _dispatch(words: list[str], place: Place | None) -> int:
         words = app.meta(_global_options_first(words), **settings)
         if words is None:  # cyclopts has printed the help or the version
             return 0
+    if words[:1] and words[0] in _NEED_LINUX and not {"--help", "-h"} & set(own):
+        refuse_on_windows(f"quorate {words[0]}")
     if words[:1] == ["run"]:
         from quorate.cli.jobs.run import run, run_from
         from quorate.cli.named_options import bind_named_options

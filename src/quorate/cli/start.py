@@ -40,7 +40,7 @@ def start() -> int:
 
 def _unless_interrupted(code: int) -> int:
     """Return `code`, or die by SIGINT if interrupted. Both give 130, but only the signal ends a shell's loop."""
-    if code == INTERRUPTED:
+    if code == INTERRUPTED and os.name == "posix":
         import signal
 
         signal.signal(signal.SIGINT, signal.SIG_DFL)

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import os
 from collections.abc import Callable, Collection, Sequence
 from functools import lru_cache, partial
 from pathlib import Path
@@ -20,7 +19,7 @@ from quorate.client.keys.keyring import POLICIES_FILE
 from quorate.client.transport.api_client import ApiClient
 from quorate.client.wall_clock import now_ms
 from quorate.credentials.verify import IssuersClaims, ProvedClaims, TrustFiles, claims_of, holding
-from quorate.files.private import await_lock, replace_file, world_error
+from quorate.files.private import lock_file, replace_file, world_error
 from quorate.home.trust_store import TrustStore
 from quorate.model.job import Job
 from quorate.model.offer import Offer
@@ -93,13 +92,9 @@ class OwnPolicies:
         return view
 
     def _store(self, text: SignedText) -> Rulebook:
-        lock = os.open(self._home / f"{POLICIES_FILE}.lock", os.O_CREAT | os.O_RDWR | os.O_CLOEXEC, 0o600)
-        try:
-            await_lock(lock)
+        with lock_file(self._home / f"{POLICIES_FILE}.lock"):
             self.check(text)  # another process may have changed the file since the first check
             replace_file(self._home / POLICIES_FILE, (book := self.book().taking(text)).to_bytes())
-        finally:
-            os.close(lock)
         return book
 
     async def question(self, job: Fields, issuers: Collection[str]) -> ProvenQuestion:

@@ -22,7 +22,6 @@ import ctypes
 import errno
 import os
 import platform
-import resource
 import socket
 import struct
 import sys
@@ -32,6 +31,9 @@ from typing import NamedTuple
 from quorate.errors import UnsupportedMachine
 from quorate.execute import landlock, seccomp
 from quorate.model.units import MIB
+
+if sys.platform != "win32":  # a client on Windows imports this module, but never runs a job
+    import resource
 
 LAYERS = ("unprivileged", "no_new_privs", "not_dumpable", "parent_death", "rlimits", "landlock", "seccomp")
 MINIMUM_DEFAULT = ("rlimits", "seccomp|landlock")

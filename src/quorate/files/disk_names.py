@@ -3,12 +3,18 @@
 Jobs run on Linux, where `A.txt` and `a.txt` are two files. The disks of a Mac, of Windows and of most USB sticks ignore
 case, and a Mac also ignores whether an accented letter is one code point or two. The rules can differ from one
 directory to the next, so each is asked by a trial, and only when a name is in doubt.
+
+Windows and its disks also forbid names, or give them another meaning: `a\\b` is a path, `a:b` a stream of the file `a`,
+`a.` is `a`, `NUL` is a device, and `GIT~1` is short for `.git`. Such a name is replaced, and never tried on Windows.
 """
 
 from __future__ import annotations
 
+import contextlib
+import errno
 import os
 import posixpath
+import re
 import tempfile
 import unicodedata
 from collections import Counter, defaultdict
@@ -20,9 +26,14 @@ from typing import NamedTuple
 
 from quorate.errors import DISK_FULL_CODES
 from quorate.files.free_space import find_nearest_folder
+from quorate.files.operating_system import IS_WINDOWS
 
 _CASE_PAIR = ("a", "A")
 _NORMAL_FORM_PAIR = tuple(os.fsdecode(name.encode()) for name in ("\u00e9", "e\u0301"))  # writable in any locale
+_FORBIDDEN_ON_WINDOWS = re.compile(
+    r"""[\0-\x1f\\:*?"<>|]|[. ]\Z|\A(?=(con|prn|aux|nul|(com|lpt)[0-9¹²³]|conin\$|conout\$) *(\.|\Z))""", re.IGNORECASE
+)
+_SHORT_NAME = re.compile(r"[^.]{0,6}~[0-9]{1,7}(\.[^.]{1,3})?")
 
 
 class NameRules(NamedTuple):
@@ -48,12 +59,37 @@ def try_names(folder: Path, names: Collection[str]) -> list[str]:
     try:
         with tempfile.TemporaryDirectory(prefix=".quorate-", dir=folder) as trial:
             for name in names:
-                Path(trial, name).touch()
+                _touch_if_allowed(Path(trial, name))
             return os.listdir(trial)
     except OSError as error:
         if error.errno in DISK_FULL_CODES:
             raise
         return list(names)  # nothing can be written there, so nothing can be overwritten
+
+
+def _touch_if_allowed(file: Path) -> None:
+    try:
+        file.touch()
+    except OSError as error:
+        if error.errno not in (errno.EINVAL, errno.EILSEQ, errno.ENOENT):  # the errors of disks for a forbidden name
+            raise
+
+
+def is_odd_on_windows(name: str) -> bool:
+    """Return whether Windows forbids this name of one file or directory, or may take it for something else."""
+    return bool(_FORBIDDEN_ON_WINDOWS.search(name) or _SHORT_NAME.fullmatch(name))
+
+
+def _keeps_name(folder: Path, name: str) -> bool:
+    """Return whether the disk creates a file of this name, and lists it so apart from case and normal form."""
+    return [*map(LOOSEST.fold, try_names(folder, [name]))] == [LOOSEST.fold(name)]
+
+
+def _has_short_names(folder: Path) -> bool:
+    with contextlib.suppress(OSError), tempfile.TemporaryDirectory(prefix=".quorate-", dir=folder) as trial:
+        Path(trial, "long-enough").touch()
+        return Path(trial, "LONG-E~1").exists()
+    return False
 
 
 def _read_rules(folder: Path) -> NameRules:
@@ -76,7 +112,22 @@ class DiskNames:
         self._root = root
         self._reserved: defaultdict[tuple[str, str], set[str]] = defaultdict(set)
         self._read_rules = cache(_read_rules)
+        self._fit_name = cache(self._choose_safe_name)
         self._list_names = cache(lambda folder: set(os.listdir(folder)))
+
+    def fit(self, path: str) -> str:
+        """Return `path` with `_` in place of whatever the disk forbids in a name, or would take for something else."""
+        return "/".join(map(self._fit_name, path.split("/")))
+
+    def _choose_safe_name(self, name: str) -> str:
+        if name == ".." or not is_odd_on_windows(name):
+            return name
+        folder = find_nearest_folder(self._root)
+        if _FORBIDDEN_ON_WINDOWS.search(name) and (IS_WINDOWS or not _keeps_name(folder, name)):
+            name = _FORBIDDEN_ON_WINDOWS.sub("_", name)
+        if _SHORT_NAME.fullmatch(name) and (IS_WINDOWS or _has_short_names(folder)):
+            name = name.replace("~", "_")
+        return name
 
     def find_rules(self, path: str) -> NameRules:
         """Return the rules for the name of `path`. A directory that is still missing will get those of its parent."""
@@ -94,7 +145,7 @@ class DiskNames:
         return True
 
     def separate(self, files: Collection[str]) -> dict[str, str]:
-        """Reserve and return a path for each file. A file or directory whose name is taken gets a numbered one."""
+        """Reserve and return a safe path for each file. An entry whose name is taken gets a numbered one."""
         levels: defaultdict[int, set[str]] = defaultdict(set)
         for entry in files:
             while entry and entry not in levels[entry.count("/")]:
@@ -102,7 +153,8 @@ class DiskNames:
                 entry = posixpath.dirname(entry)
         placed = {"": ""}
         for _, level in sorted(levels.items()):
-            wanted = {one: posixpath.join(placed[posixpath.dirname(one)], posixpath.basename(one)) for one in level}
+            parts = {one: posixpath.split(one) for one in level}
+            wanted = {one: posixpath.join(placed[folder], self.fit(name)) for one, (folder, name) in parts.items()}
             placed |= wanted
             # All free names are reserved first, so that no numbered name takes that of another file.
             taken = [entry for entry in self._order_rivals(wanted, files) if not self.reserve(wanted[entry])]
@@ -111,12 +163,13 @@ class DiskNames:
         return {path: placed[path] for path in files}
 
     def _order_rivals(self, wanted: dict[str, str], files: Collection[str]) -> list[str]:
-        """Return the entries by their right to a name: directories first, then the spelling that the disk has."""
+        """Return the entries by their right to a name: unchanged ones, directories, then the disk's spelling."""
         counts = Counter(map(LOOSEST.fold, wanted.values()))
 
-        def rank(entry: str) -> tuple[bool, bool, str]:
+        def rank(entry: str) -> tuple[bool, bool, bool, str]:
             has_rival = counts[LOOSEST.fold(wanted[entry])] > 1
-            return entry in files, has_rival and self.is_spelled_otherwise(wanted[entry]), entry
+            is_changed = posixpath.basename(entry) != posixpath.basename(wanted[entry])
+            return is_changed, entry in files, has_rival and self.is_spelled_otherwise(wanted[entry]), entry
 
         return sorted(wanted, key=rank)
 

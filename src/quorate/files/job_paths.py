@@ -12,6 +12,7 @@ import re
 from collections.abc import Collection
 from typing import NamedTuple
 
+from quorate.files.operating_system import without_drive
 from quorate.model.runs.workspace import PATH_BYTES_MAX, RESERVED_NAMES
 
 OUTSIDE = ".outside/"
@@ -39,7 +40,7 @@ class JobFolders(NamedTuple):
 
 def job_folders(*, is_nameless: bool) -> JobFolders:
     """Return this machine's directories, or placeholders if a job cannot use them or `is_nameless` hides them."""
-    here, home = os.getcwd(), os.path.normpath(os.path.expanduser("~"))
+    here, home = without_drive(os.getcwd()), without_drive(os.path.normpath(os.path.expanduser("~")))
     return JobFolders(
         here if not is_nameless and _is_usable(here) else "/_" * here.count("/"),
         home if not is_nameless and _is_usable(home) else NAMELESS_HOME,

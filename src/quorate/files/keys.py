@@ -12,15 +12,13 @@ import stat
 from collections.abc import Mapping
 from pathlib import Path
 
-from quorate.errors import InvalidField, MissingKey, PolicyRefused, TooLarge, UnreadableFile, quote_word
-from quorate.files.private import create_private_file, make_private_folder, sync_folder, world_error, write_all
+from quorate.errors import InvalidField, MissingKey, PolicyRefused, TooLarge, UnreadableFile
+from quorate.files.operating_system import IS_WINDOWS, find_exposure, open_private, sync_folder
+from quorate.files.private import create_private_file, make_private_folder, world_error, write_all
 
 SECRET_BYTES_MAX = 64 * 1024
 TPM_HEADER = b"quorate key, sealed to a TPM, 1\n"
 _OPEN_AT_ONCE = 64
-_OTHERS = stat.S_IRWXG | stat.S_IRWXO  # the permission bits of everyone but the owner
-# O_NONBLOCK keeps the open call from blocking forever if somebody has replaced a key file with a FIFO.
-_READ = os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW | os.O_NONBLOCK
 
 
 def write_secret(path: Path, secret: bytes, bytes_max: int = SECRET_BYTES_MAX) -> None:
@@ -66,7 +64,7 @@ def _write_batch(secrets: Mapping[str, bytes], folder: Path, bytes_max: int) -> 
 
 def _link(draft: Path, path: Path) -> None:
     try:
-        os.link(draft, path, follow_symlinks=False)
+        os.link(draft, path, follow_symlinks=IS_WINDOWS)  # Windows has no choice
     except FileExistsError:
         raise PolicyRefused(
             f"{path} exists and a key is never overwritten",
@@ -88,7 +86,7 @@ def read_secret(path: Path, bytes_max: int = SECRET_BYTES_MAX) -> bytes:
 def read_stored(path: Path, bytes_max: int = SECRET_BYTES_MAX) -> bytes:
     """Return the raw content of a secret file. Raises MissingKey, or UnreadableFile if others can access it."""
     try:
-        descriptor = os.open(path, _READ)
+        descriptor = open_private(path, os.O_RDONLY)
     except FileNotFoundError:
         raise MissingKey(f"{path} does not exist", field="key", fix="restore it from a backup") from None
     except OSError as error:
@@ -96,7 +94,7 @@ def read_stored(path: Path, bytes_max: int = SECRET_BYTES_MAX) -> bytes:
             f"{path}: {error.strerror}", field="key", fix="make it a regular file that you own"
         ) from None
     try:
-        _refuse_exposed(path, os.fstat(descriptor))
+        _refuse_exposed(path, descriptor)
         with os.fdopen(descriptor, "rb", closefd=False) as file:
             secret = file.read(bytes_max + 1)
     finally:
@@ -106,16 +104,10 @@ def read_stored(path: Path, bytes_max: int = SECRET_BYTES_MAX) -> bytes:
     return secret
 
 
-def _refuse_exposed(path: Path, facts: os.stat_result) -> None:
-    # `facts` must come from the open descriptor, because the path could be replaced between the check and the read.
-    if not stat.S_ISREG(facts.st_mode):
+def _refuse_exposed(path: Path, descriptor: int) -> None:
+    # The open descriptor is checked, because the path could be replaced between the check and the read.
+    if not stat.S_ISREG(os.fstat(descriptor).st_mode):
         raise UnreadableFile(f"{path} is not a regular file", field="key", fix="put the key in a regular file")
-    if facts.st_uid != os.geteuid():
-        raise UnreadableFile(f"{path} belongs to another user", field="key", fix=f"chown it to user {os.geteuid()}")
-    if facts.st_mode & _OTHERS:
-        raise UnreadableFile(
-            f"{path} is accessible to other users (mode {stat.S_IMODE(facts.st_mode):04o})",
-            field="key",
-            limit="mode 0600",
-            fix=f"run chmod 600 {quote_word(path)}",
-        )
+    if exposure := find_exposure(descriptor, path):
+        what, limit, fix = exposure
+        raise UnreadableFile(f"{path} {what}", field="key", limit=limit, fix=fix)

@@ -8,17 +8,24 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
+import shutil
 import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import BinaryIO
 
 from quorate.errors import DISK_FULL_CODES, DiskFull, WorldError
+from quorate.files.operating_system import (
+    FILE_MODE,
+    IS_WINDOWS,
+    create_private_folder,
+    open_locked,
+    open_locked_folder,
+    open_private,
+    set_mode,
+    sync_folder,
+)
 from quorate.files.replacement import open_replacement
-
-FILE_MODE = 0o600
-FOLDER_MODE = 0o700
-_CREATE = os.O_CREAT | os.O_EXCL | os.O_WRONLY | os.O_CLOEXEC
 
 
 def world_error(error: OSError, path: Path, doing: str) -> WorldError:
@@ -31,8 +38,7 @@ def world_error(error: OSError, path: Path, doing: str) -> WorldError:
 
 def lack_of_room(folder: Path, free_bytes_min: int) -> str:
     """Return a message if the disk of `folder` has less than `free_bytes_min` free, and otherwise ""."""
-    found = os.statvfs(folder)
-    free_bytes = found.f_bavail * found.f_frsize
+    free_bytes = shutil.disk_usage(folder).free
     if free_bytes >= free_bytes_min:
         return ""
     return f"the disk of {folder} has {free_bytes >> 20} MiB left, {free_bytes_min >> 20} MiB must stay free"
@@ -42,14 +48,18 @@ def make_private_folder(folder: Path) -> None:
     """Create and sync `folder` and its missing parents, with mode 0700. Existing directories keep their mode."""
     missing = [place for place in (folder, *folder.parents) if not place.exists()]
     for place in reversed(missing):
-        place.mkdir(mode=FOLDER_MODE, exist_ok=True)
+        try:
+            create_private_folder(place)
+        except FileExistsError:
+            if not place.is_dir():
+                raise
         sync_folder(place.parent)
 
 
 def create_private_file(path: Path) -> int:
     """Create a file of mode 0600 and return a descriptor for writing. Raises FileExistsError if it exists."""
-    descriptor = os.open(path, _CREATE | os.O_NOFOLLOW, FILE_MODE)
-    os.fchmod(descriptor, FILE_MODE)  # the umask may have removed the owner's permissions
+    descriptor = open_private(path, os.O_CREAT | os.O_EXCL | os.O_WRONLY)
+    set_mode(descriptor, FILE_MODE)  # the umask may have removed the owner's permissions
     return descriptor
 
 
@@ -70,14 +80,6 @@ def sync_descriptor(descriptor: int) -> None:
         os.fsync(descriptor)
 
 
-def sync_folder(folder: Path) -> None:
-    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
-
-
 @contextlib.contextmanager
 def open_private_replacement(path: Path, draft: Path | None = None) -> Iterator[BinaryIO]:
     """Yield a file of mode 0600 that atomically and durably replaces `path` when the block ends. Raises OSError.
@@ -87,7 +89,7 @@ def open_private_replacement(path: Path, draft: Path | None = None) -> Iterator[
     """
     draft = draft or path.with_name(f"{path.name}.new")
     with open_replacement(path, mode=FILE_MODE, sync=sync_descriptor, draft=draft) as file:
-        os.fchmod(file.fileno(), FILE_MODE)  # the umask may have removed the owner's permissions
+        set_mode(file.fileno(), FILE_MODE)  # the umask may have removed the owner's permissions
         yield file
     sync_folder(path.parent)
 
@@ -101,11 +103,11 @@ def replace_file(path: Path, data: bytes) -> None:
         raise world_error(error, path, "writing") from None
 
 
-def await_lock(descriptor: int) -> None:
-    """Wait for an exclusive lock on the file, which is held until the file is closed."""
-    import fcntl  # imported here: some systems lack it, and a client that only runs jobs takes no lock
-
-    fcntl.flock(descriptor, fcntl.LOCK_EX)
+@contextlib.contextmanager
+def lock_file(path: Path) -> Iterator[None]:
+    """Wait for an exclusive lock on the file, which is created if it is missing. Raises OSError."""
+    with open(open_locked(path, os.O_RDWR | os.O_CREAT, waits=True), "rb"):
+        yield
 
 
 @contextlib.contextmanager
@@ -117,9 +119,7 @@ def lock_folder(folder: Path, *, is_required: bool = True) -> Iterator[None]:
     with contextlib.ExitStack() as stack:
         try:
             make_private_folder(folder)
-            descriptor = os.open(folder, os.O_RDONLY)
-            stack.callback(os.close, descriptor)
-            await_lock(descriptor)
+            stack.callback(os.close, open_locked_folder(folder))
         except OSError as error:
             if is_required:
                 raise world_error(error, folder, "locking") from None
@@ -160,23 +160,30 @@ class ProcessLock:
     _held: set[Path] = set()  # noqa: RUF012 - one register for the process
 
     def __init__(self, path: Path) -> None:
-        import fcntl
-
         self._path = path.resolve()
         if self._path in ProcessLock._held:
             raise self._taken(os.getpid())
-        self._descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, FILE_MODE)
         try:
-            fcntl.lockf(self._descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            self._descriptor = open_locked(path, os.O_RDWR | os.O_CREAT) if IS_WINDOWS else self._lock_record(path)
+        except BlockingIOError:
+            raise self._taken(0) from None
+        ProcessLock._held.add(self._path)
+
+    def _lock_record(self, path: Path) -> int:
+        import fcntl
+
+        descriptor = open_private(path, os.O_RDWR | os.O_CREAT)
+        try:
+            fcntl.lockf(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError as error:
-            holder = os.pread(self._descriptor, 20, 0)
-            os.close(self._descriptor)
+            holder = os.pread(descriptor, 20, 0)
+            os.close(descriptor)
             if error.errno not in (errno.EACCES, errno.EAGAIN):
                 raise
             raise self._taken(int(holder) if holder.isdigit() else 0) from None
-        os.ftruncate(self._descriptor, 0)
-        os.pwrite(self._descriptor, str(os.getpid()).encode(), 0)
-        ProcessLock._held.add(self._path)
+        os.ftruncate(descriptor, 0)
+        os.pwrite(descriptor, str(os.getpid()).encode(), 0)
+        return descriptor
 
     def _taken(self, holder: int) -> WorldError:
         who = f"process {holder}" if holder else "another process"

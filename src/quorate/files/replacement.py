@@ -1,15 +1,15 @@
-"""Replaces a file atomically, by writing a temporary file in the same directory and renaming it.
-
-This module uses no Unix-only features, so that the code that reads bundles can import it on Windows.
-"""
+"""Replaces a file atomically, by writing a temporary file in the same directory and renaming it."""
 
 from __future__ import annotations
 
 import contextlib
 import os
 from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 from typing import BinaryIO
+
+from quorate.files.operating_system import FILE_MODE, open_private, rename_over
 
 
 @contextlib.contextmanager
@@ -31,14 +31,14 @@ def open_replacement(
     """
     draft = draft or path.with_name(name_draft())
     draft.unlink(missing_ok=True)
-    with open(draft, "xb", opener=lambda name, flags: os.open(name, flags, mode)) as file:
+    with open(draft, "xb", opener=open_private if mode == FILE_MODE else partial(os.open, mode=mode)) as file:
         try:
             with file:  # Windows can neither rename nor remove an open file
                 yield file
                 if sync:
                     file.flush()
                     sync(file.fileno())
-            os.replace(draft, path)
+            rename_over(draft, path)
         except BaseException:
             with contextlib.suppress(OSError):
                 draft.unlink()

@@ -5,10 +5,12 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
+from quorate.files.operating_system import locate_cache
+
 
 def cache_folder() -> Path:
     """Return the directory in which Quorate stores what it has downloaded or compiled for this user."""
-    return Path(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"), "quorate").absolute()
+    return Path(locate_cache()).absolute()
 
 
 def forbids_execution(place: int | os.PathLike[str] | str) -> bool:

@@ -25,7 +25,8 @@ from quorate.client.wall_clock import now_ms
 from quorate.crypto.digests import blob_digest, digest
 from quorate.errors import UserError
 from quorate.files.job_paths import name_of
-from quorate.files.private import FILE_MODE, make_private_folder
+from quorate.files.operating_system import FILE_MODE
+from quorate.files.private import make_private_folder
 from quorate.files.replacement import open_replacement
 from quorate.files.user_cache import cache_folder
 from quorate.model.runs.run_settings import StepKind

@@ -11,6 +11,7 @@ from itertools import pairwise
 from pathlib import Path
 
 from quorate.files.file_formatting import some
+from quorate.files.operating_system import IS_WINDOWS, is_link, with_slashes
 from quorate.files.user_notes import ImportantNote
 from quorate.model.text_encodings import as_utf8
 
@@ -96,7 +97,7 @@ def match_files(pattern: str) -> Iterator[str]:
         *folders, name = Path(path).parts
         is_unchecked = any(UNCHECKED_FOLDERS.fullmatch(folder) and folder not in named for folder in folders)
         if not is_unchecked and (name in named or not _is_index(Path(path))):
-            yield path
+            yield with_slashes(path)
 
 
 def _is_index(file: Path) -> bool:
@@ -125,11 +126,17 @@ def is_left_out(path: Path, within: Path) -> bool:
 
 def is_secret(file: Path, within: Path) -> bool:
     """Return whether a file holds keys or credentials, or is in a directory below `within` that does, like `.ssh`."""
-    real = Path(os.path.realpath(file)) if os.path.islink(file) else file
-    folders = file.parts[len(within.parts) : -1] + (real.parts[-2:-1] if real is not file else ())
-    if _SECRET_FOLDERS.intersection(folders) or has_secret_name(file.name) or has_secret_name(real.name):
+    # On Windows, `.ENV.` and `ENV~1` are other names of the file `.env`.
+    real = Path(os.path.realpath(file)) if IS_WINDOWS or is_link(file) else file
+    is_alias = real is not file and str(real) != os.path.abspath(file)
+    folders = file.parts[len(within.parts) : -1] + (real.parts[-2:-1] if is_alias else ())
+    if (
+        _SECRET_FOLDERS.intersection(map(os.path.normcase, folders))
+        or has_secret_name(file.name)
+        or has_secret_name(real.name)
+    ):
         return True
-    if file.parts[-2:] in _SECRET_IN_FOLDER:
+    if _SECRET_IN_FOLDER.intersection((file.parts[-2:], real.parts[-2:])):
         return True
     if file.suffix.lower() in _SETTINGS_SUFFIXES and not _is_code(file) and _has_password_near_start(file):
         return True
@@ -232,14 +239,14 @@ class Sieve:
         """Return whether the file or directory may be sent, and record the warnings that `tell` reports later."""
         if source.name in NEVER_MISSED:
             return False
-        is_withheld = source.name in _SECRET_FOLDERS or UNCHECKED_FOLDERS.fullmatch(source.name)
+        is_withheld = os.path.normcase(source.name) in _SECRET_FOLDERS or UNCHECKED_FOLDERS.fullmatch(source.name)
         if is_folder and (is_withheld or is_tool_directory(source, keeps_packages=self.keeps_packages)):
-            self.left_out.append(f"{source}/")
+            self.left_out.append(f"{source.as_posix()}/")
         elif not is_folder and (is_secret(source, within) or _is_index(source)):
-            self.left_out.append(str(source))
+            self.left_out.append(source.as_posix())
         else:
             if not is_folder and _is_code(source) and _has_password_near_start(source):
-                self.code_with_passwords.append(str(source))
+                self.code_with_passwords.append(source.as_posix())
             return True
         return False
 

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from quorate.errors import TooLarge, UnsentFiles
 from quorate.files.file_formatting import file_size, plural, some
+from quorate.files.operating_system import is_link, relative_path
 from quorate.model.runs.workspace import FILES_MAX
 from quorate.scripts.excluded_files import is_secret
 from quorate.scripts.job_files import AS_ARCHIVE, FoundFile, is_below, named_as
@@ -88,7 +89,7 @@ def _mark_outside(needs: Sequence[Need], *, stays_here: bool) -> list[Need]:
 
     def resolve(source: Path) -> str:
         folder, name = os.path.split(source)
-        return os.path.realpath(source) if os.path.islink(source) else os.path.join(resolve_folder(folder), name)
+        return os.path.realpath(source) if is_link(source) else os.path.join(resolve_folder(folder), name)
 
     places = ([resolve(file.source) for file in need.files] for need in needs)
     outside = [{Path(place) for place in own if not is_below(place, here)} for own in places]
@@ -110,7 +111,7 @@ def _why_confirm(need: Need) -> str:
 
 def _is_guarded(place: Path) -> bool:
     """Return whether a file outside the working directory is hidden or looks secret."""
-    path = Path(os.path.relpath(place))
+    path = Path(relative_path(place))
     return is_secret(path, Path()) or any(name[0] == "." and name != ".." for name in path.parts)
 
 

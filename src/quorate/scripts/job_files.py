@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import NamedTuple, TypeAlias
 
 from quorate.errors import InvalidField, TooLarge, UnreadableFile, quote_word
+from quorate.files.operating_system import is_link, with_slashes
 from quorate.files.tilde import expanded
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.runs.workspace import FILES_MAX, RunFile, path_problem
@@ -82,12 +83,13 @@ def placed(named: Named) -> tuple[str, Path]:
     whole = os.path.abspath(text)
     here = os.getcwd()
     if is_below(whole, here):
-        return whole[len(here) + 1 :], Path(text)
+        return with_slashes(whole[len(here) + 1 :]), Path(text)
     return os.path.basename(whole), Path(text)
 
 
 def is_below(path: str, folder: str) -> bool:
     """Return whether a normalized absolute path equals `folder` or is inside it. Always false if `folder` is "/"."""
+    path, folder = (with_slashes(os.path.normcase(one)) for one in (path, folder))
     return folder != "/" and f"{path}/".startswith(f"{folder}/")
 
 
@@ -122,12 +124,12 @@ class _Walk(NamedTuple):
             inner = f"{path}/{name}" if path else name
             source = folder / name
             is_folder = os.path.isdir(source)
-            is_link = os.path.islink(source)
-            if inner in self.named and (is_link or not Sieve().passes(source, self.top, is_folder=is_folder)):
+            leads_on = is_link(source)
+            if inner in self.named and (leads_on or not Sieve().passes(source, self.top, is_folder=is_folder)):
                 continue
             if not self.sieve.passes(source, self.top, is_folder=is_folder):
                 continue
-            if is_link:
+            if leads_on:
                 _require_inside(inner, source, above)
             if is_folder:
                 _require_name(inner, "dir")
@@ -152,8 +154,8 @@ def _require_inside(path: str, link: Path, above: tuple[Path, ...]) -> None:
 
 def named_as(path: str, source: Path) -> str:
     """Return the shortest option value that `placed` parses into `path` and `source`."""
-    text = f"./{source}" if str(source).startswith("-") else str(source)
-    return text if placed(text)[0] == path else f"{path or '.'}={source}"
+    text = f"./{source.as_posix()}" if str(source).startswith("-") else source.as_posix()
+    return text if placed(text)[0] == path else f"{path or '.'}={source.as_posix()}"
 
 
 def _stat_file(path: str, source: Path, option: str) -> FoundFile:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import posixpath
 from collections.abc import Collection
 from pathlib import Path
 
@@ -23,7 +24,7 @@ def find_tracked(places: Collection[Path]) -> set[Path]:
     """Return the subset of `places`, which are real paths, that git tracks in the current directory's repository."""
     *_, top = folders_above(Path.cwd())
     tracked = list_tracked() if any(place.is_relative_to(top) for place in places) else set()
-    return {place for place in places if str(place) in tracked}
+    return {place for place in places if place.as_posix() in tracked}
 
 
 def find_untracked(places: Collection[Path]) -> set[Path]:
@@ -31,7 +32,7 @@ def find_untracked(places: Collection[Path]) -> set[Path]:
     *_, top = folders_above(Path.cwd())
     inside = [place for place in places if place.is_relative_to(top)]
     tracked = list_tracked() if inside else set()
-    return {place for place in inside if tracked and str(place) not in tracked}
+    return {place for place in inside if tracked and place.as_posix() not in tracked}
 
 
 def list_tracked() -> set[str]:
@@ -45,8 +46,8 @@ def list_tracked() -> set[str]:
     if is_home or not os.path.lexists(top / ".git"):
         return set()
     listing = ask_git(top, "--work-tree=.", "ls-files", "-z")
-    tracked = {os.path.join(top, name) for name in listing.split("\0") if name}
-    return tracked if any(path.startswith(f"{here}/") for path in tracked) else set()
+    tracked = {posixpath.join(top.as_posix(), name) for name in listing.split("\0") if name}
+    return tracked if any(path.startswith(f"{here.as_posix()}/") for path in tracked) else set()
 
 
 def ask_git(folder: Path, *arguments: str) -> str:

@@ -12,7 +12,6 @@ import csv
 import io
 import json
 import re
-import resource
 import runpy
 import sys
 import zipfile
@@ -20,6 +19,8 @@ from pathlib import Path
 from typing import Any
 
 from python_calamine import CalamineError, CalamineWorkbook, SheetTypeEnum, SheetVisibleEnum
+
+from quorate.files.operating_system import limit_own_memory
 
 FORMULA = rb'<c( r="\w+"|)%b[^<>]*+>\s*<f\b[^<>]*+>(?:[^<]*+</f>)?\s*+%b\s*</c>'
 NO_VALUE = FORMULA % (rb'(?![^<>]* t="str")', rb"(?:<v ?/>|<v></v>)?")
@@ -109,10 +110,7 @@ def write_facts(data: bytes, book: Any, chosen: str, others: list[str]) -> None:
 
 
 def main(wanted: str, stored: str, memory_bytes: str, type_mark: str, with_facts: str) -> None:
-    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
-    allowed = resource.getrlimit(resource.RLIMIT_DATA)[0]
-    limit = int(memory_bytes) if allowed == resource.RLIM_INFINITY else min(allowed, int(memory_bytes))
-    resource.setrlimit(resource.RLIMIT_DATA, (limit, limit))
+    limit_own_memory(int(memory_bytes))
     data = sys.stdin.buffer.read()
     try:
         book = CalamineWorkbook.from_filelike(io.BytesIO(with_marked_formulas(data)))

@@ -97,6 +97,9 @@ class WorkbookSource(CsvSource):
         return {sign: np.isin(self.rows, rows) for sign, rows in self._facts["currencies"].get(str(index), {}).items()}
 
 
+_OUT_OF_MEMORY = ("MemoryError", "limit exceeded", "memory allocation of")
+
+
 def convert_sheet(
     data: bytes, name: str, sheet: str, type_mark: str = "", *, with_facts: bool = False
 ) -> tuple[str, list[str], bytes]:
@@ -125,7 +128,7 @@ def convert_sheet(
         stderr = errors.read(MIB).decode(errors="replace")
     if b"\n" in found[2].partition(FACTS_START)[2]:  # this sheet is complete; any failure concerns another
         return found
-    if process.returncode < 0 or "MemoryError" in stderr or "limit exceeded" in stderr:
+    if process.returncode < 0 or any(words in stderr for words in _OUT_OF_MEMORY):
         raise _too_wide(name, memory_bytes)
     if process.returncode:
         cause = stderr.strip().rpartition("\n")[2][:100]

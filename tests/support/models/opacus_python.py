@@ -1,6 +1,7 @@
 """A Python with Opacus. PyTorch comes from conda-forge, because its wheel needs gigabytes of CUDA libraries."""
 
 import asyncio
+import fcntl
 import subprocess
 import sys
 from pathlib import Path
@@ -8,8 +9,6 @@ from pathlib import Path
 import rattler
 from tests.support.repository import ROOT
 from uv import find_uv_bin
-
-from quorate.files.private import await_lock
 
 VERSION = f"{sys.version_info.major}.{sys.version_info.minor}"
 CONDA_PACKAGES = [f"python {VERSION}.*", "python-gil", "pytorch 2.* cpu_generic*", "opt_einsum", "scipy"]
@@ -24,7 +23,7 @@ def install_python() -> Path:
     prefix = SITE_PACKAGES.parents[2] / OPACUS.replace("==", "-")
     python = prefix / "bin" / "python"
     with Path(f"{prefix}.lock").open("w") as lock:
-        await_lock(lock.fileno())
+        fcntl.flock(lock, fcntl.LOCK_EX)
         if not (prefix / "complete").exists():
             system = rattler.VirtualPackage.detect()
             records = asyncio.run(rattler.solve(["conda-forge"], CONDA_PACKAGES, virtual_packages=system))

@@ -30,13 +30,12 @@ from typing import Any, Protocol, TypeVar
 from quorate.adapters.group_commit import GroupWriter
 from quorate.adapters.storage import check_rows
 from quorate.errors import DiskFull, QuorateError, WorldError
+from quorate.files.operating_system import FILE_MODE, sync_folder
 from quorate.files.private import (
-    FILE_MODE,
     ProcessLock,
     create_private_file,
     make_private_folder,
     open_private_replacement,
-    sync_folder,
     world_error,
 )
 from quorate.ports import Row

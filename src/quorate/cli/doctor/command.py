@@ -18,6 +18,7 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.api.error_codes import INVALID, UNAUTHENTICATED, exit_code
+from quorate.cli.doctor.client_report import describe_findings, examine_client, report_client
 from quorate.cli.doctor.installed_files import NO_FILES, FilesOptions, check_files
 from quorate.cli.jobs.explain_output import print_tiers
 from quorate.cli.machines.localnet import describe_exits, plain_process
@@ -26,6 +27,7 @@ from quorate.cli.options.help_pages import epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.cli.terminal.output_files import write_whole
 from quorate.execute.engine import FULL
+from quorate.files.operating_system import IS_WINDOWS
 from quorate.home.config import SOCKET_PATH_BYTES_MAX, NodeConfig, home_folder, load_config
 from quorate.home.paths import API_SOCKET, is_of_tenant, start_command
 from quorate.model.offer import SIM_ENCLAVE
@@ -66,7 +68,7 @@ app = App(
         errors.BadText,
         errors.TooFewSignatures,
         errors.UnsupportedMachine,
-        done="this machine can run jobs; with --files, all files match the list",
+        done="this machine can run jobs, or on Windows send them; with --files, all files match the list",
         others=f"{UNAUTHENTICATED} the files match the list, but you passed no --signer\n{INVALID} a file differs "
         "from the list",
     ),
@@ -102,6 +104,11 @@ def doctor(
         return check_files(files, output)
     if bundle is not None:
         return _write_bundle(bundle, output)
+    if IS_WINDOWS:
+        code = report_client(home_folder(), as_json=output.json)
+        if every and not output.json:
+            _print_features(_list_features(), everything=True)
+        return code
     found = examine()
     if output.json:
         render.say_json(found)
@@ -125,7 +132,7 @@ def _write_bundle(file: Path, output: OutputOptions) -> int:
         raise errors.InvalidField(
             f"{file} {why}", field="bundle", fix="pass --bundle a new file in an existing directory"
         )
-    data = bundle_of(home_folder(), examine())
+    data = bundle_of(home_folder(), describe_findings(examine_client(home_folder())) if IS_WINDOWS else examine())
     write_whole(file, data, secret=True, field="bundle")
     if output.json:
         render.say_json({"file": str(file), "size_bytes": len(data)})
@@ -143,7 +150,6 @@ def examine() -> dict[str, Any]:
 
     home = home_folder()
     processes = control.status(home)
-    rows = load_features()
     models = model_facts()
     machine = machine_report()
     tested = run_self_tests(home, models=models["state"] == "real")
@@ -172,11 +178,15 @@ def examine() -> dict[str, Any]:
         "enclave_hardware": NO_ENCLAVE,
         "key_hardware": sealed_key.key_facts(home),
         **tested,
-        "features": [
-            {"id": row.id, "state": row.state, "kind": row.kind, "feature": row.feature, "note": row.note}
-            for row in rows
-        ],
+        "features": _list_features(),
     }
+
+
+def _list_features() -> list[dict[str, Any]]:
+    return [
+        {"id": row.id, "state": row.state, "kind": row.kind, "feature": row.feature, "note": row.note}
+        for row in load_features()
+    ]
 
 
 def platform_notes() -> list[str]:

@@ -1,7 +1,8 @@
 """Feeds a batch to the network until it is over: `python -m quorate.cli.jobs.batch_feeder DIRECTORY LOCK`.
 
 The process waits out everything that may pass, such as a node that is down or a full disk. Any other error stops the
-batch, and is stored for `quorate status`. A small parent process starts the work again if it is killed.
+batch, and is stored for `quorate status`. A small parent process starts the work again if it is killed. Windows cannot
+fork that parent, so there the next command that looks at the batch does it.
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ import msgspec
 from quorate import errors
 from quorate.client.batches import batch_process
 from quorate.client.batches.records import Batch, BatchKind, BatchOrder
+from quorate.files.operating_system import IS_WINDOWS
 
 if TYPE_CHECKING:
     from quorate.client.each.file_drafts import FileDrafts
@@ -134,6 +136,9 @@ def _work(batch: Batch) -> None:
 
 
 def main(folder: Path, lock: int) -> None:
+    if IS_WINDOWS:
+        _work(Batch(folder))
+        return
     os.set_inheritable(lock, False)
     while worker := os.fork():
         status = os.waitpid(worker, 0)[1]

@@ -34,6 +34,7 @@ from quorate.cli.terminal.foreground import with_client
 from quorate.client.local.missing_file_reruns import RunAllowance
 from quorate.client.local.places import HERE, Place
 from quorate.files.file_formatting import some
+from quorate.files.operating_system import refuse_on_windows
 from quorate.verify.confirmation.state import CONFIRM
 
 if TYPE_CHECKING:
@@ -143,6 +144,8 @@ def run_from(
     from quorate.cli.jobs.mode_choice import choose_run_mode, forced_here
 
     mode, runner = choose_run_mode(words, options, result_options, here=here, key=key)
+    if mode & (PROJECTS | Mode.SAVE | Mode.HERE):
+        refuse_on_windows("a run on this machine" if Mode.HERE in mode else "a project or a bundle")
     if mode & (PROJECTS | Mode.SAVE):
         from quorate.cli.jobs.project_run import run_in_project
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Sequence
 from importlib.util import find_spec
 from pathlib import Path
@@ -21,6 +20,7 @@ from quorate.client.batches.table_layout import LAYOUT_OPTIONS
 from quorate.client.each.file_drafts import EachRun, describe_sweep, find_files
 from quorate.client.each.sweep_runs import add_named_files, list_row_runs, list_seed_runs, refuse_placeholders_in_code
 from quorate.files.file_formatting import file_size, plural, some
+from quorate.files.operating_system import normal_path
 from quorate.files.user_notes import ImportantNote
 from quorate.model.runs.step_array import ArrayRow, StepArray
 from quorate.scripts.job_files import placed
@@ -99,5 +99,5 @@ def require_consent(request: RunRequest, runs: Sequence[EachRun], *, is_script: 
 
 
 def _names_its_files(run: EachRun, arguments: Sequence[str]) -> bool:
-    words = {os.path.normpath(text) for word in run.fill(arguments) for text in (word, word.partition("=")[2])}
+    words = {normal_path(text) for word in run.fill(arguments) for text in (word, word.partition("=")[2])}
     return all(file.name in words for file in run.files)

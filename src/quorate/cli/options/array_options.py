@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import os
 import re
 
 from quorate.client.batches.sweeps import RUNS_MAX
 from quorate.errors import ContradictoryOptions, InvalidField, UnreadableFile
+from quorate.files.operating_system import relative_path
 from quorate.model.runs.step_array import ELEMENTS_FOLDER, ELEMENTS_MAX, StepArray
 from quorate.scripts.excluded_files import match_files
 
@@ -22,7 +22,7 @@ def parse_array(seeds: str, each: str, seed: int | None) -> StepArray | None:
         )
     if not each:
         return None
-    names = sorted(map(os.path.relpath, match_files(each)))
+    names = sorted(map(relative_path, match_files(each)))
     if not (names := [name for name in names if not name.startswith(f"{ELEMENTS_FOLDER}/")]):
         raise UnreadableFile(f"no file matches {each}", field="each", fix="pass a pattern in quotes: 'data/*.csv'")
     return StepArray(inputs=tuple(names))

@@ -6,11 +6,14 @@ merely streams updates exits early.
 
 from __future__ import annotations
 
+import errno
 import io
 import os
 import stat
 import sys
 from typing import TYPE_CHECKING, TextIO, TypeVar
+
+from quorate.files.operating_system import IS_WINDOWS
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable
@@ -36,10 +39,17 @@ class _Pipe(io.FileIO):
             return super().write(data)
         except ConnectionError:  # a broken pipe, or a socket that was reset
             return memoryview(data).nbytes
+        except OSError as error:
+            if IS_WINDOWS and error.errno == errno.EINVAL:  # its error for a broken pipe
+                return memoryview(data).nbytes
+            raise
 
 
 def outlive_readers() -> None:
     """Wrap standard output and standard error so that writes to a closed pipe are dropped instead of failing."""
+    for stream in (sys.stdout, sys.stderr):
+        if IS_WINDOWS and isinstance(stream, io.TextIOWrapper):  # a file or a pipe would get a code page, and CRLF
+            stream.reconfigure(encoding="utf-8", errors=stream.errors, newline="\n")
     sys.stdout = _wrap_pipe(sys.stdout)
     sys.stderr = _wrap_pipe(sys.stderr)
 
@@ -68,7 +78,7 @@ async def while_read(following: Awaitable[T], exit_code: int = UNREAD) -> T:
     import asyncio
     import select
 
-    if not _is_pipe(sys.stdout):
+    if IS_WINDOWS or not _is_pipe(sys.stdout):  # Windows cannot ask whether a pipe is still read
         return await following
     poller = select.poll()
     task = asyncio.ensure_future(following)

@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 
 from quorate.client.formatting.units import printable
 from quorate.files.file_formatting import quote_words
+from quorate.files.operating_system import IS_WINDOWS, is_terminal, open_terminal
 from quorate.files.user_notes import RiskyQuestion
 
 OFFER_WAIT_S = 15
@@ -32,9 +33,9 @@ def offerer() -> Callable[[str], bool | None] | None:
     """Return a function that makes an offer, or None with --json, or if any standard stream is not a terminal.
 
     Nobody may be watching the terminal, so an offer never stops the command. The function returns None unless the
-    user answers within OFFER_WAIT_S. An empty answer means no.
+    user answers within OFFER_WAIT_S. An empty answer means no. Windows cannot wait for a line with a timeout.
     """
-    return _offer if _find_terminal() is not None and all(map(os.isatty, (0, 1, 2))) else None
+    return _offer if not IS_WINDOWS and _find_terminal() is not None and all(map(os.isatty, (0, 1, 2))) else None
 
 
 def _offer(question: str) -> bool | None:
@@ -101,7 +102,7 @@ def _find_terminal() -> int | None:
     return (
         None
         if "--json" in typed[: _count_own_args()]
-        else next((number for number in (2, 0) if os.isatty(number)), None)
+        else next((number for number in (2, 0) if is_terminal(number)), None)
     )
 
 
@@ -119,15 +120,12 @@ def _is_yes(fd: int, default: bool, question: str) -> bool:
 
 
 def _read_answer(fd: int, prompt: str, reminder: str, is_valid: Callable[[str], bool]) -> str:
-    """Prompt until the answer is valid. Use the descriptor's terminal, since preloaded processes lack /dev/tty."""
-    with contextlib.ExitStack() as stack:
-        with contextlib.suppress(OSError):  # after `su`, the terminal belongs to another user
-            fd = os.open(os.ttyname(fd), os.O_RDWR | os.O_NOCTTY)
-            stack.callback(os.close, fd)
+    """Prompt on the descriptor's terminal until the answer is valid."""
+    with open_terminal(fd) as (keyboard, screen):
         while True:
-            os.write(fd, prompt.encode())
-            if not (line := os.read(fd, 4096)):
-                os.write(fd, b"\n")
+            screen.write(prompt.encode())
+            if not (line := keyboard.read(4096)):
+                screen.write(b"\n")
                 raise KeyboardInterrupt
             if is_valid(answer := line.decode(errors="replace").strip().lower()):
                 return answer

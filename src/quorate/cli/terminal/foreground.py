@@ -5,6 +5,8 @@ from __future__ import annotations
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, TypeVar
 
+from quorate.files.operating_system import IS_WINDOWS
+
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator
     from types import FrameType
@@ -57,7 +59,7 @@ def interrupt_on_termination(*, reports_signal: bool = True) -> Iterator[None]:
         handler = signal.getsignal(signal.SIGINT)  # An event loop's handler cancels its tasks cleanly.
         (handler if callable(handler) else signal.default_int_handler)(signal.SIGINT, frame)
 
-    numbers = (signal.SIGTERM, signal.SIGHUP) if threading.current_thread() is threading.main_thread() else ()
+    numbers = _list_terminations() if threading.current_thread() is threading.main_thread() else ()
     # A signal that is ignored stays ignored: `nohup` relies on it.
     endings = [number for number in numbers if signal.getsignal(number) is not signal.SIG_IGN]
     before = {number: signal.signal(number, interrupt) for number in endings}
@@ -68,15 +70,25 @@ def interrupt_on_termination(*, reports_signal: bool = True) -> Iterator[None]:
             signal.signal(number, handler)
 
 
-def run(work: Callable[[], Awaitable[T]]) -> T:
+def _list_terminations() -> list[int]:
+    import signal
+
+    return [signal.SIGTERM] if IS_WINDOWS else [signal.SIGTERM, signal.SIGHUP]
+
+
+def run(work: Callable[[], Awaitable[T]], *, is_server: bool = False) -> T:
     """Run `work` like `asyncio.run`, but delay interruptions until the event loop exists.
 
-    An interruption while the loop is being created would print a page of warnings.
+    An interruption while the loop is being created would print a page of warnings. Set `is_server` if the work calls
+    `answer_on`, for which the default event loop of Windows lacks a function.
     """
     import asyncio
     import signal
 
-    before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT, signal.SIGTERM, signal.SIGHUP})
+    if IS_WINDOWS:  # it has no signal masks
+        with asyncio.Runner(loop_factory=asyncio.SelectorEventLoop if is_server else None) as runner:
+            return runner.run(_await(work))
+    before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT, *_list_terminations()})
     results: list[T] = []  # Not the task's result: Python 3.11 would call a slow repr() on large results.
 
     async def interruptible() -> None:
@@ -88,6 +100,10 @@ def run(work: Callable[[], Awaitable[T]]) -> T:
         return results[0]
     finally:
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
+
+
+async def _await(work: Callable[[], Awaitable[T]]) -> T:
+    return await work()
 
 
 def ask(endpoint: Endpoint[Q, T], request: Q, wait_ms: int = 0, process: str = "") -> T:
@@ -108,7 +124,7 @@ def ask(endpoint: Endpoint[Q, T], request: Q, wait_ms: int = 0, process: str = "
     return run(inside)
 
 
-def with_client(work: Callable[[Client], Awaitable[T]], user: str = "") -> T:
+def with_client(work: Callable[[Client], Awaitable[T]], user: str = "", *, is_server: bool = False) -> T:
     """Run `work` with a client of the network under QUORATE_HOME. `user` selects another key directory."""
     from quorate.client.client import aconnect
     from quorate.client.keys.keyring import USER
@@ -117,4 +133,4 @@ def with_client(work: Callable[[Client], Awaitable[T]], user: str = "") -> T:
         async with await aconnect(user=user or USER) as client:
             return await work(client)
 
-    return run(inside)
+    return run(inside, is_server=is_server)

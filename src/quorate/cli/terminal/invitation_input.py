@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import select
 import sys
 from collections.abc import Callable
 from contextlib import suppress
@@ -13,6 +12,7 @@ from typing import TypeVar, cast
 from quorate.access.invitations import PREFIX
 from quorate.access.pasted_text import PASTE_BYTES_MAX
 from quorate.errors import InvalidField
+from quorate.files.operating_system import await_input
 from quorate.files.saved_text import read_bytes
 from quorate.model.text_encodings import plain_bytes
 
@@ -61,5 +61,5 @@ def _from_standard_input(parse: Callable[[str], T]) -> T:
 
 def _has_paused() -> bool:
     with suppress(OSError):  # a stream in memory has no descriptor
-        return not select.select([sys.stdin], [], [], PASTE_PAUSE_S)[0]
+        return not await_input(sys.stdin.fileno(), PASTE_PAUSE_S)
     return False

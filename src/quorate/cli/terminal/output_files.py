@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from quorate.errors import DISK_FULL_CODES, DiskFull, InvalidField
+from quorate.files.operating_system import set_mode
 from quorate.files.replacement import open_replacement
 
 SECRET_MODE = 0o600
@@ -58,7 +59,7 @@ def _write_through(link: Path, parts: Iterable[bytes], mode: int) -> None:
     """Write to the target of a link in place. The link may be /dev/stdout, so neither of them may be replaced."""
     with os.fdopen(os.open(link, os.O_WRONLY | os.O_CREAT, mode), "wb") as file:
         if mode == SECRET_MODE:
-            os.fchmod(file.fileno(), mode)
+            set_mode(file.fileno(), mode)
         file.truncate()
         file.writelines(parts)
 
@@ -66,4 +67,4 @@ def _write_through(link: Path, parts: Iterable[bytes], mode: int) -> None:
 def _replace(path: Path, parts: Iterable[bytes], mode: int) -> None:
     with open_replacement(path, mode=mode) as file:
         file.writelines(parts)
-        os.fchmod(file.fileno(), mode)  # regardless of the umask
+        set_mode(file.fileno(), mode)  # regardless of the umask

@@ -9,12 +9,12 @@ from __future__ import annotations
 
 import contextlib
 import os
-import select
 import stat
 import sys
 from pathlib import Path
 
 from quorate.cli.terminal import render
+from quorate.files.operating_system import await_input
 from quorate.files.saved_text import read_bytes
 
 PATIENCE_S = 1.0  # how long to wait for data before looking for a process that writes to the pipe
@@ -28,25 +28,19 @@ def is_redirected(descriptor: int = 0) -> bool:
         return False
     if stat.S_ISCHR(found.st_mode):  # a terminal or /dev/null
         return False
-    if _is_ready(descriptor, PATIENCE_S):
+    if await_input(descriptor, PATIENCE_S):
         return True
     if stat.S_ISFIFO(found.st_mode) and _is_output_of_a_process(found):
-        render.note_field("waiting", "for standard input; to run without it, add < /dev/null")
+        render.note_field("waiting", f"for standard input; to run without it, add < {os.devnull}")
         return True
-    if _is_ready(descriptor, 0):  # the writer may have ended during the search
+    if await_input(descriptor, 0):  # the writer may have ended during the search
         return True
     render.note_field("warning", "no data has arrived on standard input, so none is sent; --input - waits for it")
     return False
 
 
-def _is_ready(descriptor: int, seconds: float) -> bool:
-    watcher = select.poll()
-    watcher.register(descriptor, select.POLLIN)
-    return bool(watcher.poll(1000 * seconds))
-
-
 def _is_output_of_a_process(pipe: os.stat_result) -> bool:
-    if not os.path.exists("/proc/self"):
+    if sys.platform != "linux" or not os.path.exists("/proc/self"):
         return True  # Without /proc, assume so: waiting is better than a wrong result.
     for pid in filter(str.isdecimal, os.listdir("/proc")):
         with contextlib.suppress(OSError):

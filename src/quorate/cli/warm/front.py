@@ -44,7 +44,7 @@ def hand_over(given: list[str]) -> int | None:
     """Run the command in a fork and return its exit code, or return None if the caller must run it. Raise InvalidField
     for an invalid QUORATE_WARM_SECONDS, and WorldError if the fork was killed."""
     home, words = _without_home(given)
-    if not _may_be_warm(words) or not (idle_s := _idle_s()):
+    if os.name != "posix" or not _may_be_warm(words) or not (idle_s := _idle_s()):
         return None
     try:
         home, numbers = home_path(home), _list_fds()

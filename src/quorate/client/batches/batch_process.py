@@ -7,7 +7,6 @@ is not over, and whose lock is free, has lost its feeder.
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import json
 import os
 import subprocess
@@ -31,6 +30,7 @@ from quorate.client.batches.records import (
 from quorate.client.blocking import connect
 from quorate.client.keys.keyring import keyring_of
 from quorate.errors import QuorateError, UnknownJob, UserError, WorldError
+from quorate.files.operating_system import build_detached_options, open_locked
 from quorate.files.private import replace_file
 
 CANCEL_FILE = "cancel"
@@ -50,18 +50,17 @@ KEPT_VARIABLES = (
 def try_lock(batch: Batch, keeps_waiting: Callable[[], bool] = bool) -> Iterator[IO[bytes] | None]:
     """Yield the batch's lock, or None if another process holds it. Wait up to `STOP_S` while `keeps_waiting()`."""
     deadline = time.monotonic() + STOP_S
-    with (batch.folder / "lock").open("ab") as lock:
-        while not (is_held := _take(lock)) and keeps_waiting() and time.monotonic() < deadline:
-            time.sleep(POLL_S)
-        yield lock if is_held else None
+    while not (lock := _take_lock(batch)) and keeps_waiting() and time.monotonic() < deadline:
+        time.sleep(POLL_S)
+    with lock or contextlib.nullcontext():
+        yield lock
 
 
-def _take(lock: IO[bytes]) -> bool:
+def _take_lock(batch: Batch) -> IO[bytes] | None:
     try:
-        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        return open(open_locked(batch.folder / "lock", os.O_RDWR | os.O_CREAT), "rb")
     except BlockingIOError:
-        return False
-    return True
+        return None
 
 
 def is_wanted(batch: Batch) -> bool:
@@ -91,12 +90,10 @@ def start_feeder(batch: Batch, lock: IO[bytes]) -> subprocess.Popen[bytes]:
     with (batch.folder / LOG_FILE).open("ab") as log:
         return subprocess.Popen(
             move_out_of_login(command, batch.id),
-            stdin=subprocess.DEVNULL,
             stdout=log,
             stderr=log,
-            pass_fds=[lock.fileno()],
-            start_new_session=True,
             env=_restore_environment(batch),
+            **build_detached_options(lock),
         )
 
 

@@ -32,7 +32,8 @@ from quorate.client.results.remarks import Remark, describe_first_remark
 from quorate.client.results.result_files import save_files
 from quorate.client.wall_clock import now_ms
 from quorate.crypto.digests import digest
-from quorate.files.private import make_private_folder, sync_descriptor, sync_folder, world_error
+from quorate.files.operating_system import sync_folder
+from quorate.files.private import make_private_folder, sync_descriptor, world_error
 from quorate.files.user_cache import cache_folder
 from quorate.model.runs.large_files import LocalFile
 

@@ -21,7 +21,7 @@ from quorate.credentials.token_parser import read_credential
 from quorate.credentials.verify import ProvedClaims
 from quorate.errors import ContradictoryOptions, InvalidField, TooLarge, WrongKey
 from quorate.files.keys import read_secret, write_secret
-from quorate.files.private import await_lock, make_private_folder, replace_file, world_error
+from quorate.files.private import lock_file, make_private_folder, replace_file, world_error
 from quorate.home.trust_store import TrustStore
 from quorate.model.responses.credential_views import CredentialStatus, IssuerPapers
 
@@ -42,8 +42,7 @@ class CredentialIssuer:
         sd_jwt_library.require_library()
         try:
             make_private_folder(self._path)
-            with (self._path / "lock").open("w") as lock:
-                await_lock(lock.fileno())
+            with lock_file(self._path / "lock"):
                 if not self._keys():
                     self._new_key()
                 yield

@@ -7,6 +7,7 @@ import contextlib
 import io
 import json
 import os
+import posixpath
 import shlex
 import shutil
 import stat
@@ -209,7 +210,7 @@ def _goes_to_entrypoint(image: CheckedImage, request: RunRequest, search_path: s
 def _is_sent_program(request: RunRequest, places: Sequence[str], start: str) -> bool:
     """Return whether one of the `places` is a program among the job's files. A script may lack `#!`, so a file counts
     as data only if it has no script suffix, no execute permission, and no `#!` or ELF header."""
-    paths = {os.path.relpath(place, top) for place in places for top in (f"/{WORK}", start or f"/{WORK}")}
+    paths = {posixpath.relpath(place, top) for place in places for top in (f"/{WORK}", start or f"/{WORK}")}
     for file in listed(request.files, request.folders, Sieve(keeps_packages=True)):
         if file.path in paths:
             is_data = Path(file.path).suffix not in SCRIPT_SUFFIXES and not os.access(file.source, os.X_OK)
@@ -226,7 +227,7 @@ def _image_folder(image: SavedImage, tree: RootTree, given: Sequence[str], note:
     if tree.folder and (named or not given or tree.folder == f"/{WORK}"):
         return tree.folder
     if not given and (lost := next(filter(tree.file, named), "")):
-        fix = f"pass the command after --, with the full path {os.path.normpath('/' + lost)[:80]!r}"
+        fix = f"pass the command after --, with the full path {posixpath.normpath('/' + lost)[:80]!r}"
         raise InvalidField(
             "the image's own command expects to start in /, but a job cannot start there", field="command", fix=fix
         )
@@ -238,7 +239,7 @@ def _image_folder(image: SavedImage, tree: RootTree, given: Sequence[str], note:
 def _list_places(name: str, search_path: str, start: str) -> list[str]:
     """Return the paths at which the sandbox looks for a program."""
     places = [name] if "/" in name else [f"{folder or '.'}/{name}" for folder in search_path.split(":")]
-    return [os.path.join(start or f"/{WORK}", place) for place in places]
+    return [posixpath.join(start or f"/{WORK}", place) for place in places]
 
 
 def _program_path(tree: RootTree, name: str, search_path: str, start: str) -> str:

@@ -323,7 +323,7 @@ def _surroundings(
     paths = [*(file.path for file in files), *data.paths]
     code = own_code(steps[0].path, files)
     job = folders_for(request, code, paths, is_native=is_native)
-    empty = {*sieve.folders, *request.empty_folders} - {"", *map(os.path.dirname, paths)}
+    empty = {*sieve.folders, *request.empty_folders} - {"", *map(posixpath.dirname, paths)}
     defaults = {"HOME": job.home, "MPLCONFIGDIR": "/tmp/.matplotlib"}  # keeps its cache out of the results
     variables = {name: value for name, value in defaults.items() if name not in request.environment}
     has_commands = any(not step.script for step in steps) or any(Path(path).name in MAKEFILES for path in paths)

@@ -15,6 +15,7 @@ from itertools import pairwise, takewhile
 from pathlib import Path
 
 from quorate.files.file_formatting import quote_words, some
+from quorate.files.operating_system import normal_path
 from quorate.files.user_notes import ImportantNote
 from quorate.model.runs.workspace import Workspace
 from quorate.scripts.job_files import placed
@@ -95,7 +96,7 @@ def _find_companions(inputs: Collection[str], text: str) -> Iterator[str]:
         for path in Path(folder).glob("*.*"):
             is_companion = path.stem in own or (path.stem in stems and path.suffix in mentioned)
             if is_companion and path.suffix not in created and path.is_file():
-                yield str(path)
+                yield path.as_posix()
 
 
 def find_inline_code(command: Sequence[str]) -> list[str]:
@@ -138,7 +139,7 @@ def _collect_shell_code(command: Sequence[str], workspace: Workspace) -> str:
     given = command[shell + 1 :]
     start = next((place for place, word in enumerate(given) if _RUNS_TEXT.fullmatch(word)), len(given))
     texts = [os.fsencode(word) for word in given[start + 1 :]]
-    named = {os.path.normpath(word) for word in WORD.findall(" ".join(command))}
+    named = {normal_path(word) for word in WORD.findall(" ".join(command))}
     for file in workspace.files:
         is_script = file.path.endswith((".sh", ".bash")) or file.path in given[:1] or _SHEBANG.match(file.content)
         if is_script and file.path in named:
@@ -157,4 +158,4 @@ def _list_unsent(text: str, sent: Collection[str]) -> list[str]:
     files = sorted({*found.stated, *found.matched})
     folders = sorted(set(found.folders) - {folder for file in set(files) - created for folder in file.parents})
     paths = (path for path in (*files, *folders) if path not in present and path.parts[0] != "..")
-    return [str(path) for path in paths if created.isdisjoint((path, *path.parents))]
+    return [path.as_posix() for path in paths if created.isdisjoint((path, *path.parents))]

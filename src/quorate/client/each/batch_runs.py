@@ -21,7 +21,8 @@ from quorate.client.functions.map_progress import MapProgress
 from quorate.client.functions.part_window import Part
 from quorate.client.keys.keyring import keyring_of
 from quorate.client.results.result_files import describe_folded
-from quorate.files.private import sync_descriptor, sync_folder, world_error
+from quorate.files.operating_system import IS_WINDOWS, sync_folder
+from quorate.files.private import sync_descriptor, world_error
 from quorate.model.units import MicroCredits
 
 NOTES_MAX = 20
@@ -145,7 +146,7 @@ class BatchStore:
         out = Path(self._order.out or ".")
         try:
             for place in places:
-                with place.open("rb") as file:
+                with place.open("r+b" if IS_WINDOWS else "rb") as file:  # Windows syncs only what it may write
                     sync_descriptor(file.fileno())
             for folder in {folder for place in places for folder in place.parents if folder.is_relative_to(out)}:
                 sync_folder(folder)

@@ -24,6 +24,7 @@ from quorate.execute.kinds import is_v3_container, kind_of
 from quorate.execute.native.array_elements import SEED_VARIABLE
 from quorate.execute.own_files import OWN_FILES
 from quorate.execute.starter_packing import STARTER
+from quorate.files.operating_system import normal_path, relative_path
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.runs.large_files import LocalFile
 from quorate.model.runs.run_settings import SETTINGS_FILE, RunSettings
@@ -80,7 +81,7 @@ class EachRun(NamedTuple):
 
 def find_files(pattern: str, results: Path) -> list[EachRun]:
     """Return the files that match, except earlier `results` and their unchecked files. Raises a UserError."""
-    earlier = os.path.abspath(results) + "/"
+    earlier = os.path.abspath(results) + os.sep
     paths: set[str] = set()  # a pattern with several ** matches a file more than once
     for path in map(os.path.abspath, match_files(pattern)):
         if not path.startswith(earlier):
@@ -94,7 +95,7 @@ def find_files(pattern: str, results: Path) -> list[EachRun]:
             fix = f"pass --out another directory, because the results go to {results}/"
         raise UnreadableFile(f"no file matches {pattern}", field="each", fix=fix)
     here = os.getcwd()
-    return describe_files(sorted(os.path.relpath(path, here) for path in paths))
+    return describe_files(sorted(relative_path(path, here) for path in paths))
 
 
 def describe_files(names: Sequence[str]) -> list[EachRun]:
@@ -131,9 +132,9 @@ def name_result_folders(names: Sequence[str], directory: str) -> list[str]:
     """Return the path below `elements/` for the results of each file. The `names` are relative to `directory`."""
     folders = [Path(name).stem for name in names]
     if len({folder.casefold() for folder in folders}) < len(folders) or {".", ".."} & set(folders):
-        paths = [os.path.normpath(os.path.join(directory, name)) for name in names]
+        paths = [normal_path(os.path.join(directory, name)) for name in names]
         above = os.path.commonpath([os.path.dirname(path) for path in paths])
-        return [os.path.relpath(path, above) for path in paths]
+        return [relative_path(path, above) for path in paths]
     return folders
 
 

@@ -24,6 +24,7 @@ from quorate.errors import DiskFull, InvalidField, QuorateError, ReplaceFix, Wor
 from quorate.execute.native.array_elements import PRINTED_FILE, move_path
 from quorate.files.disk_names import DiskNames
 from quorate.files.file_formatting import printable, some
+from quorate.files.operating_system import relative_path
 from quorate.files.private import ProcessLock, make_private_folder, world_error
 from quorate.files.user_cache import cache_folder
 from quorate.model.runs.segments import list_folders_above
@@ -143,7 +144,7 @@ class FileResults:
         with ReplaceFix(DiskFull, InvalidField, fix=fix):
             saved = save_files(files, self._out, before=lambda planned: self._record_plan(folder, files, planned))
         written = [file.place for file in saved if file.how != "withheld"]
-        stamps = {os.path.relpath(path, self._locate(folder)): _stamp(path) for path in written}
+        stamps = {relative_path(path, self._locate(folder)): _stamp(path) for path in written}
         # If a result could not be saved at its own path, the next command must repeat the run, unless the disk can
         # never give it that path.
         is_done = error is None and not any(file.how in ("withheld", "beside") and not file.is_folded for file in saved)
@@ -164,7 +165,7 @@ class FileResults:
         if not self.may_be_outvoted:
             return
         hashes = {
-            os.path.relpath(file.place, self._locate(folder)): hash_content(files[file.path]).hex()
+            relative_path(file.place, self._locate(folder)): hash_content(files[file.path]).hex()
             for file in planned
             if file.how not in ("withheld", "same")
         }

@@ -24,6 +24,7 @@ from quorate.client.drafting.shell_commands import find_inline_code
 from quorate.crypto.digests import digest
 from quorate.errors import BadTable, InvalidField, PolicyRefused
 from quorate.files.file_formatting import printable, some
+from quorate.files.operating_system import is_remote_path, normal_path, relative_path
 from quorate.model.runs.workspace import TEXT_MAX, path_problem
 from quorate.scripts.excluded_files import Sieve, is_secret
 from quorate.scripts.job_files import is_below, listed
@@ -136,7 +137,9 @@ def add_named_files(sweep: Sweep, arguments: Sequence[str], shared: Sequence[str
 
     @cache  # many rows may name the same reference
     def find(text: str) -> tuple[str, ...]:
-        path = os.path.normpath(text)
+        if is_remote_path(text):
+            raise InvalidField(f"{printable(text[:200])} is on another machine", fix="copy it into this directory")
+        path = normal_path(text)
         is_named = os.path.isfile(text) or _names_directory(text)
         if not is_named or any(f"{path}/".startswith(f"{other}/") for other in shared):
             return ()
@@ -175,7 +178,7 @@ def _list_own_words(sweep: Sweep, run: SweepRun, arguments: Sequence[str]) -> It
 
 def _names_directory(cell: str) -> bool:
     """Return whether the cell names a directory. Dots often mark a missing value, and each job has its own /tmp."""
-    is_top = os.path.isabs(cell) and os.path.normpath(cell).count("/") == 1
+    is_top = os.path.isabs(cell) and normal_path(cell).count("/") == 1
     return bool(cell.strip("./")) and not is_top and os.path.isdir(cell)
 
 
@@ -192,7 +195,7 @@ def _require_sendable(text: str, path: str) -> None:
         )
     if text.startswith("-"):
         raise InvalidField(f"the program would take the file {shown} for an option", fix=f"write ./{shown}")
-    real = os.path.relpath(os.path.realpath(path))  # a visible link may lead to a hidden file
+    real = relative_path(os.path.realpath(path))  # a visible link may lead to a hidden file
     if any("/." in f"/{one}" or is_secret(Path(one), Path()) for one in (path, real)):
         raise PolicyRefused(f"{shown} is hidden, or seems to hold keys", fix=f"if all runs may have it, pass {option}")
     if problem := path_problem(path):

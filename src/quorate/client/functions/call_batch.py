@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -18,7 +17,7 @@ from quorate.client.functions.return_values import MORE_OUTPUT_HERE, FunctionEnd
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.chunk_ends import CallRun
 from quorate.client.results.result_files import describe_folded, save_files
-from quorate.errors import InvalidField, JobError, QuorateError, UnsupportedMachine, WorldError
+from quorate.errors import InvalidField, JobError, QuorateError, WorldError
 from quorate.home.config import home_folder
 from quorate.model.outcome import Receipt
 from quorate.model.responses.views import JobView
@@ -68,7 +67,6 @@ class FunctionCalls(Generic[R]):
         cls, name: str, known_id: str, options: FunctionOptions, class_named: Callable[[str], type]
     ) -> FunctionCalls[R]:
         """Return a handle for the calls of the function `name` that have this id. For internal use."""
-        _require_posix("from_id")
         from quorate.client.batches.records import find_batch
         from quorate.client.functions import stored_calls
 
@@ -246,7 +244,6 @@ class FunctionCalls(Generic[R]):
         if not places:
             return
         if calls.is_detached or self._options.proof == CONFIRM:  # only a batch keeps the state of a confirmation
-            _require_posix("spawn_map" if calls.is_detached else "proof confirm")
             from quorate.client.functions.detached_maps import Retry, start_map
 
             retry = Retry(self._batch, self._first_options, places) if self._batch else None
@@ -363,9 +360,3 @@ class FunctionCalls(Generic[R]):
             fix = "only an out= directory apart from your own files"
         if unsaved:
             print(f"quorate: {self._name} wrote {unsaved[0][:80]!r}; {fix} saves such files", file=sys.stderr)
-
-
-def _require_posix(method: str) -> None:
-    """Raise UnsupportedMachine on Windows, where the modules of batches cannot be imported."""
-    if os.name != "posix":
-        raise UnsupportedMachine(f"{method} needs the file locks of Linux or macOS", fix="use map, or run it in WSL")

@@ -11,7 +11,8 @@ from typing import Annotated, BinaryIO, Generic, Protocol, TypeVar
 
 import msgspec
 
-from quorate.files.private import FILE_MODE, make_private_folder, world_error
+from quorate.files.operating_system import open_locked
+from quorate.files.private import make_private_folder, world_error
 
 KEPT_S = 7 * 24 * 3_600
 
@@ -59,26 +60,21 @@ class Journal(Generic[_Entry]):
                 self.earlier[entry.part] = entry
 
     def _read_lines(self, *, is_shared: bool) -> list[bytes]:
-        import fcntl
-
-        with contextlib.suppress(FileNotFoundError, BlockingIOError), self._path.open("rb") as file:
-            if not is_shared:
-                fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            return file.readlines()
+        with contextlib.suppress(FileNotFoundError, BlockingIOError):
+            descriptor = open_locked(self._path, os.O_RDONLY, is_shared=is_shared, waits=is_shared)
+            with open(descriptor, "rb") as file:
+                return file.readlines()
         return []
 
     @contextlib.contextmanager
     def writing(self) -> Iterator[None]:
         """Open the file for appending. Entries that are added outside this context are buffered until it is entered."""
-        import fcntl
-
         try:
             make_private_folder(self._path.parent)
-            descriptor = os.open(self._path, os.O_RDWR | os.O_APPEND | os.O_CREAT, FILE_MODE)
+            descriptor = open_locked(self._path, os.O_RDWR | os.O_APPEND | os.O_CREAT, is_shared=True, waits=True)
         except OSError as error:
             raise world_error(error, self._path, "write") from None
         with open(descriptor, "ab", buffering=0) as self._file:
-            fcntl.flock(descriptor, fcntl.LOCK_SH)
             self.add()
             yield
 

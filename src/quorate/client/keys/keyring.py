@@ -51,7 +51,8 @@ from quorate.errors import (
     WrongKey,
 )
 from quorate.files.keys import read_secret, write_secret, write_secrets
-from quorate.files.private import ProcessLock, make_private_folder, replace_file, sync_folder
+from quorate.files.operating_system import sync_folder
+from quorate.files.private import ProcessLock, make_private_folder, replace_file
 from quorate.model.job import JobLimits
 from quorate.model.job_parts.dataset import DataSet
 from quorate.model.network_membership import is_name

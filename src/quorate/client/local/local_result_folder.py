@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import fcntl
 import os
 import shutil
+import sys
 import tempfile
 import weakref
 from contextlib import suppress
@@ -19,6 +19,9 @@ from quorate.execute.sandbox.disk_tree import remove_tree
 from quorate.files.free_space import find_nearest_folder
 from quorate.files.shared_folders import is_of_other_machine, mark_of_machine
 from quorate.scripts.excluded_files import RESULTS_FOLDER
+
+if sys.platform != "win32":  # a client on Windows imports this module, but never runs a job
+    import fcntl
 
 
 class PrivateFolder(NamedTuple):

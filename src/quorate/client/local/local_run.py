@@ -57,6 +57,7 @@ from quorate.execute.pool.worker_count import slots_default
 from quorate.execute.runtimes.published import PublishedRuntime, runtime_of
 from quorate.execute.sandbox.backend import MACHINE, NAMESPACES, choose_own_backend
 from quorate.execute.segment_state import complete_segment
+from quorate.files.operating_system import refuse_on_windows
 from quorate.files.user_notes import ProgressNote
 from quorate.model.job import JobCore
 from quorate.model.job_parts.dataset import BLOCK_BYTES, DATA_BYTES_MAX, DataFile, DataSet, chunk_count
@@ -165,6 +166,7 @@ async def arun_here(
     need a node: the node under `home` stores their chunks. `note` gets progress messages, unless `draft.lanes` has its
     own callback. Large results are stored on the file system of `destination` (default: the current directory).
     """
+    refuse_on_windows("a run on this machine")
     draft = runnable_here(await _choose_runtime(draft))
     core, guest = _admit(draft)
     kind = kind_of(draft.program)
@@ -235,6 +237,7 @@ async def _note_compiling(size_bytes: int, glimpse: Callable[[], Glimpse | None]
 @contextmanager
 def open_local_runner() -> Iterator[Callable[[Draft], RanHere]]:
     """Yield a function that runs drafts of one module or container, which is compiled or unpacked only once."""
+    refuse_on_windows("a run on this machine")
     stack = AsyncExitStack()
     arrays: Arrays | None = None
 

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from quorate.errors import UnsentFiles
+from quorate.files.operating_system import is_link
 from quorate.market.amount_formatting import in_credits
 from quorate.scripts.excluded_files import is_secret
 
@@ -101,4 +102,4 @@ def _names(named: Sequence[Named]) -> list[str]:
 
 def _folder_of(file: str) -> str:
     """Return the directory to send instead of `file`, or "" if it would miss the file or be the working directory."""
-    return "" if "=" in file or os.path.islink(file) or is_secret(Path(file), Path()) else posixpath.dirname(file)
+    return "" if "=" in file or is_link(file) or is_secret(Path(file), Path()) else posixpath.dirname(file)

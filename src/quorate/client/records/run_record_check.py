@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import glob
 import os
+import posixpath
 import re
 import shlex
 import shutil
@@ -31,6 +32,7 @@ from quorate.environments.projects.project import normalised
 from quorate.errors import BadScript, UnsentFiles
 from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import JobFolders, name_of
+from quorate.files.operating_system import is_remote_path, normal_path, relative_path, with_slashes
 from quorate.files.user_notes import ReaderNote, note_unsent_variables
 from quorate.model.runs.workspace import FILES_MAX
 from quorate.scripts.excluded_files import Sieve
@@ -186,7 +188,9 @@ class RunRecord:
         if not origin or not origin.folder or origin.skips_missing or origin.job.folder != "/":
             return
         patterns = [*map(glob.escape, self._of("missing")), *self._of("globbed"), *self._of("listed")]
-        inside = (each for each in patterns if os.path.normpath(each).startswith(glob.escape(self._folder) + "/"))
+        inside = (
+            each for each in patterns if normal_path(each).startswith(glob.escape(with_slashes(self._folder)) + "/")
+        )
         if found := next((path for each in inside for path in glob.iglob(each, recursive=True)), ""):
             message = (
                 f"the script looked for {some([found])}, but a script that saves its state or opens its files as "
@@ -325,7 +329,7 @@ class RunRecord:
         for path in (place.lstrip("/") for place in self._of("missing")):
             if os.path.splitext(path)[1] and path in log[-LOG_END_CHARACTERS:]:
                 patterns = (f"{above}/{glob.escape(path)}" for above in ("*", "*/*"))
-                found = [one for pattern in patterns for one in glob.glob(pattern, root_dir=self._folder)]
+                found = [with_slashes(one) for pattern in patterns for one in glob.glob(pattern, root_dir=self._folder)]
                 if len(found) == 1 and not os.path.lexists(os.path.join(self._folder, path)):
                     folder = shlex.quote(found[0].removesuffix(f"/{path}"))
                     return printable(
@@ -345,8 +349,8 @@ class RunRecord:
 
     def unlisted(self) -> list[str]:
         """Return the keys, credentials and tool directories that `unsent` excluded and the user has not seen listed."""
-        reported = {os.path.normpath(name) for name in self._origin.left_out} if self._origin else set()
-        return sorted({os.path.relpath(name, self._folder) for name in self._sieve.left_out} - reported)
+        reported = {normal_path(name) for name in self._origin.left_out} if self._origin else set()
+        return sorted({relative_path(name, self._folder) for name in self._sieve.left_out} - reported)
 
     def lacked(self) -> list[str]:
         """Return the names of the files and URLs that the run lacked. For an uploaded job the user's files are unknown,
@@ -384,7 +388,7 @@ class RunRecord:
         return any(fnmatchcase(path, pattern) for pattern in patterns)
 
     def _of(self, name: str) -> list[str]:
-        return [text for text in self._texts.get(name, ()) if text and "\0" not in text]
+        return [text for text in self._texts.get(name, ()) if text and "\0" not in text and not is_remote_path(text)]
 
     def _unscanned(self) -> list[str]:
         if self._origin is None or not self._origin.folder or self._origin.skips_missing:
@@ -403,18 +407,20 @@ class RunRecord:
         return patterns
 
     def _found_here(self, origin: Origin, patterns: list[tuple[str, str]]) -> Iterator[Unsent]:
-        folders = set(map(os.path.dirname, self._sent))
-        has = {*self._sent, *folders, *(str(above) for path in folders for above in Path(path).parents)}
+        folders = set(map(posixpath.dirname, self._sent))
+        has = {*self._sent, *folders, *(above.as_posix() for path in folders for above in Path(path).parents)}
         searches = ((*root, kind) for recorded, kind in patterns for root in _roots(origin, self._folder, recorded))
         for root, in_job, pattern, kind in searches:
             is_hidden_too = kind not in ("globbed", "files")
-            for inner in glob.iglob(pattern, root_dir=root, recursive=True, include_hidden=is_hidden_too):
-                path = origin.job.path_of(os.path.join(in_job, inner))
+            found = glob.iglob(pattern, root_dir=root, recursive=True, include_hidden=is_hidden_too)
+            # The job has a file under the name that the script uses, even if that has the backslashes of Windows.
+            for inner in found if "\\" in pattern else map(with_slashes, found):
+                path = origin.job.path_of(posixpath.join(in_job, inner))
                 is_missed = path not in has and bool(name_of(path).strip("./")) and not _is_cached_code(inner)
-                if kind == "passed_modules" and os.path.dirname(path) in has and _is_empty_init(Path(root, inner)):
+                if kind == "passed_modules" and posixpath.dirname(path) in has and _is_empty_init(Path(root, inner)):
                     continue  # The job has imported that directory as a namespace package, which is as good.
-                if is_missed and self._is_needed(kind, Path(root), os.path.normpath(inner)):
-                    source = os.path.normpath(os.path.join(root, inner))
+                if is_missed and self._is_needed(kind, Path(root), normal_path(inner)):
+                    source = normal_path(os.path.join(root, inner))
                     yield Unsent(path, _shown(source, self._folder), kind == "folders" and os.path.isdir(source))
 
     def _is_needed(self, kind: str, root: Path, inner: str) -> bool:
@@ -448,8 +454,8 @@ def _roots(origin: Origin, folder: str, recorded: str) -> Iterator[tuple[str, st
         for other in (*map(os.fsdecode, (origin.script_folder, *origin.module_folders)), of_package):
             if other:
                 yield other, job.folder, pattern
-    whole = os.path.normpath(os.path.join(job.folder, pattern))
-    home = os.path.expanduser("~")
+    whole = posixpath.normpath(posixpath.join(job.folder, pattern))
+    home = with_slashes(os.path.expanduser("~"))
     if job.home != home and whole.startswith(job.home + "/"):
         yield home, job.home, whole.removeprefix(job.home + "/")
 
@@ -476,7 +482,8 @@ def _home_of_package(origin: Origin, folder: str, top: str) -> str:
 
 
 def _shown(file: str, folder: str) -> str:
-    return file if os.path.commonpath([file, folder]) == "/" != folder else os.path.relpath(file, folder)
+    is_far = Path(file).parts[:2] != Path(folder).parts[:2] and len(Path(folder).parts) > 1
+    return file if is_far else relative_path(file, folder)
 
 
 def _locales(chosen: Iterable[str]) -> list[str]:

@@ -34,7 +34,8 @@ from quorate.crypto.signing import Identity, RandomBytes, node_id, verify
 from quorate.crypto.vault import Vault
 from quorate.crypto.wrapping import SealKey, seal_key_digest
 from quorate.files.keys import read_secret, write_secret
-from quorate.files.private import replace_file, sync_folder
+from quorate.files.operating_system import sync_folder
+from quorate.files.private import replace_file
 from quorate.messaging.signed_transactions import signed_order
 from quorate.model.network import Genesis
 from quorate.model.units import DIGEST_BYTES, Millis, NodeId

@@ -28,10 +28,11 @@ from quorate.client.results.large_files import (
     measure_content,
 )
 from quorate.errors import DISK_FULL_CODES, BadCommitment, DiskFull, InvalidField, WorldError
-from quorate.files.disk_names import LOOSEST, DiskNames, list_numbered
+from quorate.files.disk_names import LOOSEST, DiskNames, is_odd_on_windows, list_numbered
 from quorate.files.file_formatting import printable, some
 from quorate.files.free_space import find_nearest_folder, measure_free_bytes
 from quorate.files.job_paths import name_of
+from quorate.files.operating_system import IS_WINDOWS, is_link, is_own, open_locked, rename_over
 from quorate.files.replacement import open_replacement
 from quorate.model.runs.large_files import LargeFile
 from quorate.model.runs.workspace import FILES_MAX, require_paths
@@ -44,6 +45,11 @@ _AUTO_RUN_FILES = re.compile(
 )
 """Matches hidden files, modules, files of build tools, and `HEAD`, which makes git see a directory as a repository."""
 _AUTO_RUN_FILES_IN_ANY_CASE = re.compile(_AUTO_RUN_FILES.pattern, re.IGNORECASE)
+_AUTO_RUN_FILES_OF_WINDOWS = re.compile(
+    r"(?i)\.(pyd|pyw|dll|exe|com|bat|cmd|ps1|psm1|vb[se]|jse|ws[fh]|msc|scr|cpl|hta|pif|lnk|url|scf|(library|search)-ms"
+    r"|searchconnector-ms)$|(^|/)(desktop\.ini|autorun\.inf)$|^[^/]*\.js$"
+)
+"""Matches modules, libraries, programs that `cmd` prefers to those on the PATH, and files that Explorer acts on."""
 MayReplace: TypeAlias = Literal["yes", "no", "unknown"]
 """Whether a result may replace an existing file. With `unknown` it does, but the old file is kept as a backup."""
 
@@ -55,8 +61,8 @@ class SavedFile(NamedTuple):
     saved, because tools might run the file. `equivalent` means not saved, because the user's file differs only in
     metadata or last digits. `backup` is the new path of the replaced file. `is_guarded` means that the user's file
     would be kept even with `--out`. `difference` describes how a project's result differs from the file of the user's
-    own run. `is_folded` means that the file is `beside` because the disk ignores a difference between two names, such
-    as their case.
+    own run. `is_folded` means that the file is `beside` because the disk forbids its name, or ignores a difference
+    between two names, such as their case.
     """
 
     path: str
@@ -128,16 +134,20 @@ def save_files(
 
 def describe_folded(saved: Iterable[SavedFile]) -> str:
     """Return a phrase that names the files that the disk has forced to take other names, or "" if there are none."""
-    if renamed := [f"{file.path} as {file.place}" for file in saved if file.is_folded]:
-        return f"saved {some(renamed)}, since this disk confuses names that differ only in case or Unicode form"
-    return ""
+    renamed = [file for file in saved if file.is_folded]
+    if not renamed:
+        return ""
+    pairs = some([f"{file.path} as {file.place}" for file in renamed])
+    if any(is_odd_on_windows(name) for file in renamed for name in file.path.split("/") if name != ".."):
+        return f"saved {pairs}, since this disk forbids some names, or confuses them with others"
+    return f"saved {pairs}, since this disk confuses names that differ only in case or Unicode form"
 
 
 def _choose_path(path: str, out: Path | None, is_expected: Callable[[str], bool]) -> str:
     """Return a file's relative path for saving. The program is untrusted, so this is never in a system directory."""
     if (name := name_of(path)).partition("/")[0] not in (".", ".."):
         return name
-    above = Path(os.path.abspath("../" * Path(name).parts.count("..")))
+    above = Path(os.path.abspath("../" * name.split("/").count("..")))
     is_near = len(above.parts) > 2 and os.path.realpath(out or ".") == os.getcwd()
     return name if is_near and is_expected(path) else path.removeprefix(".")
 
@@ -186,14 +196,14 @@ class _SavePlanner:
         self._rules = rules
         self._names = DiskNames(self._root)
         is_guarded = out is None or _is_worked_in(out)
-        allowed = {path for path in files if not (is_guarded and self._is_auto_run(path))}
+        allowed = {path for path in files if not (is_guarded and self._is_auto_run(self._names.fit(path)))}
         for path in sorted(allowed):
-            require_folders(self._root, Path(path), rules.allow_link)
+            require_folders(self._root, Path(self._names.fit(path)), rules.allow_link)
         self._separated = self._names.separate(allowed)
 
     def _is_auto_run(self, path: str) -> bool:
         inner = re.sub(r"^(\.\./)+", "", path)
-        if _AUTO_RUN_FILES.search(inner):
+        if _AUTO_RUN_FILES.search(inner) or (IS_WINDOWS and _AUTO_RUN_FILES_OF_WINDOWS.search(inner)):
             return True
         if not _AUTO_RUN_FILES_IN_ANY_CASE.search(LOOSEST.fold(inner)):
             return False
@@ -202,7 +212,7 @@ class _SavePlanner:
 
     def plan(self, path: str, right: Callable[[Path], MayReplace]) -> SavedFile:
         """Return where and how to save one file. `right` says whether it may replace the file at its own path."""
-        place = self._root / path
+        place = self._root / self._names.fit(path)
         if path not in self._separated:
             return SavedFile(path, place, "withheld")
         if self._separated[path] != path:
@@ -233,7 +243,7 @@ class _SavePlanner:
     def _find_free_place(self, path: str) -> Path:
         """Return a place other than `path` at which the file replaces nothing of the user's."""
         separated = self._separated[path]
-        unnumbered = posixpath.join(posixpath.dirname(separated), posixpath.basename(path))
+        unnumbered = posixpath.join(posixpath.dirname(separated), self._names.fit(posixpath.basename(path)))
         names: Iterable[str] = filter(self._names.reserve, list_numbered(unnumbered))
         if separated != path:
             require_folders(self._root, Path(separated), self._rules.allow_link)
@@ -248,9 +258,9 @@ class _SavePlanner:
 def require_folders(root: Path, inner: Path, allow_link: Callable[[Path], None] | None) -> None:
     """Raise a UserError if a parent directory of the path `inner` is a file, or a link that is not allowed."""
     for folder in (root / parent for parent in inner.parents[:-1]):
-        if allow_link and folder.is_symlink() and folder.is_dir():
+        if allow_link and is_link(folder) and folder.is_dir():
             allow_link(folder)
-        elif folder.is_symlink() or (folder.exists() and not folder.is_dir()):
+        elif is_link(folder) or (folder.exists() and not folder.is_dir()):
             raise _out_error(printable(f"{folder} is a link or a file, and the result needs a directory there"))
 
 
@@ -315,8 +325,8 @@ def measure_partial(content: FileContent, place: Path) -> int:
 def download_file(source: NodeSource, file: LargeFile, place: Path, backup: Path | None) -> None:
     """Download and verify a file, then rename it to `place`. If `backup` is set, move the old file there first."""
     partial = locate_partial(file, place)
-    with os.fdopen(os.open(partial, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600), "r+b") as target:
-        _lock_partial(target.fileno(), partial)
+    with os.fdopen(_open_partial(partial), "r+b") as target:
+        _require_own_partial(target.fileno(), partial)
         try:
             source.resume_into(file, target)
             target.flush()
@@ -327,23 +337,25 @@ def download_file(source: NodeSource, file: LargeFile, place: Path, backup: Path
             raise
         if backup:
             os.rename(place, backup)
-        os.replace(partial, place)
+        rename_over(partial, place)
 
 
-def _lock_partial(descriptor: int, partial: Path) -> None:
-    """Lock the partial file against other downloads. Refuse it if it has another owner or a second hard link."""
-    import fcntl  # imported late: some systems lack the module, and only downloads of large files need it
-
+def _open_partial(partial: Path) -> int:
+    """Open the partial file, and lock it against other downloads."""
     try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        return open_locked(partial, os.O_RDWR | os.O_CREAT)
     except BlockingIOError:
         raise WorldError(
             "another command is downloading this result", field="out", fix="wait until that command finishes"
         ) from None
+
+
+def _require_own_partial(descriptor: int, partial: Path) -> None:
+    """Refuse a partial file that has another owner or a second hard link."""
     status = os.fstat(descriptor)
     # The directory's owner is accepted too, because some file systems report one owner for all files.
-    is_own = status.st_uid in (os.geteuid(), partial.parent.stat().st_uid)
-    if not (is_own and stat.S_ISREG(status.st_mode) and status.st_nlink == 1):
+    is_trusted = is_own(descriptor) or (not IS_WINDOWS and status.st_uid == partial.parent.stat().st_uid)
+    if not (is_trusted and stat.S_ISREG(status.st_mode) and status.st_nlink == 1):
         raise InvalidField(
             f"{partial} is in the way, and is not a partial download of yours",
             field="out",

@@ -36,6 +36,7 @@ from quorate.environments.version_options import UnmetPin, VersionOptions
 from quorate.errors import Fix, MissingPackage, Options, UserError, WorldError
 from quorate.execute.packages.conda import MIRROR_VARIABLE, locate_channel
 from quorate.files.file_formatting import plural, some
+from quorate.files.operating_system import relative_path
 from quorate.files.user_cache import cache_folder
 from quorate.files.user_notes import VersionNote
 from quorate.model.locks.environment_lock import BIOCONDA, C_COMPILER, CONDA_FORGE
@@ -75,7 +76,7 @@ def _lock_once(
         answer = solve(without_unused_pins(question))
     except UnusableChannel as error:
         if project.environment and (for_pip := project.environment.path.with_name("requirements.txt")).is_file():
-            fix = Fix("use the list for pip with ", Options(packages_from=os.path.relpath(for_pip)), ", ", error.advice)
+            fix = Fix("use the list for pip with ", Options(packages_from=relative_path(for_pip)), ", ", error.advice)
             raise UnmetPin(error.message, field=error.field, fix=fix) from None
         raise
     lock = CondaLock(answer.packages, tools=answer.tools)

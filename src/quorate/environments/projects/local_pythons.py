@@ -13,6 +13,9 @@ from functools import cached_property
 from pathlib import Path
 
 from quorate.environments.projects.project import folders_above, is_own_checkout, normalised
+from quorate.files.operating_system import IS_WINDOWS
+
+_PROGRAMS, _COMPILED = ("Scripts", ".pyd") if IS_WINDOWS else ("bin", ".so")
 
 
 class Environment:
@@ -50,7 +53,8 @@ class Environment:
         for folder in self.folders:
             if os.path.isfile(folder / module / "__init__.py"):
                 return folder / module
-            for path in (folder / f"{module}.py", folder / f"{module}.so", *folder.glob(f"{module}.*.so")):
+            compiled = (folder / f"{module}{_COMPILED}", *folder.glob(f"{module}.*{_COMPILED}"))
+            for path in (folder / f"{module}.py", *compiled):
                 if os.path.isfile(path):
                     return path
         mapped = [path for place in self._mapped(module) for path in (place, place.with_suffix(".py"))]
@@ -90,7 +94,7 @@ def environments(folder: Path, *, is_running: bool = False) -> list[Environment]
         python = "{}.{}".format(*sys.version_info) if name else ""
         return [Environment([Path(entry).absolute() for entry in sys.path if entry], name, python)]
     prefixes = [*list_activated_prefixes(), *list_nearby_prefixes(folder)]
-    programs = [prefix / "bin" / "python" for prefix in prefixes]
+    programs = [prefix / _PROGRAMS / "python" for prefix in prefixes]
     programs += [_behind_shim(Path(each), folder) for each in map(shutil.which, ("python", "python3")) if each]
     first = _list_python_path()
     found: dict[tuple[Path, ...], Environment] = {}
@@ -112,14 +116,16 @@ def list_activated_prefixes() -> list[Path]:
     """Return the activated virtual and conda environments, in their order on PATH."""
     prefixes = [Path(value) for value in map(os.environ.get, ("VIRTUAL_ENV", "CONDA_PREFIX")) if value]
     folders = list(map(Path, os.get_exec_path()))
-    return sorted(prefixes, key=lambda one: folders.index(one / "bin") if one / "bin" in folders else len(folders))
+    return sorted(
+        prefixes, key=lambda one: folders.index(one / _PROGRAMS) if one / _PROGRAMS in folders else len(folders)
+    )
 
 
 def environment_at(prefix: Path) -> Environment:
     """Return the import directories of the virtual or conda environment at `prefix`."""
     python = _python_of(prefix)
     return Environment(
-        [*_list_python_path(), *_sites(prefix / "bin" / "python")] if python else [], prefix.name, python
+        [*_list_python_path(), *_sites(prefix / _PROGRAMS / "python")] if python else [], prefix.name, python
     )
 
 
@@ -167,6 +173,9 @@ def _behind_shim(program: Path, folder: Path) -> Path:
 
 def _sites(program: Path) -> list[Path]:
     prefix = program.parent.parent
+    if IS_WINDOWS:  # only a virtual environment has its Python in a subdirectory
+        top = prefix if program.parent.name == _PROGRAMS else program.parent
+        return [site for site in [top / "Lib" / "site-packages"] if os.path.isdir(site)]
     if settings := text_of(prefix / "pyvenv.cfg"):
         own = sorted(prefix.glob("lib/python3*/site-packages"))
         is_open = re.search(r"(?mi)^include-system-site-packages *= *true", settings)

@@ -10,6 +10,8 @@ from contextlib import suppress
 from itertools import islice
 from pathlib import Path
 
+from quorate.files.operating_system import relative_path
+
 _SEARCHED_FOLDERS_MAX = 300
 _SEARCHED_NAMES_MAX = 2000
 
@@ -34,7 +36,7 @@ def advice_on_own(module: str, near: Iterable[Path] = (), *, distant_pattern: st
         pattern = "*.py" if {folder, folder.parent} & {*starts} else distant_pattern
         if os.path.isfile(file) or (os.path.isdir(package) and any(package.glob(pattern))):
             option, own = ("--file", file) if os.path.isfile(file) else ("--dir", package)
-            shown = os.path.relpath(own)
+            shown = relative_path(own)
             named = shlex.quote(shown if folder == here else f"{own.name}={shown}")
             if option == "--file" and folder != here and folder.is_relative_to(here):
                 return f"{shown} is your own: put PYTHONPATH={shlex.quote(os.path.dirname(shown))} before the command"

@@ -22,6 +22,7 @@ from quorate.environments.projects.python_requests import (
     version_files,
 )
 from quorate.environments.version_options import UnmetPin, VersionOptions
+from quorate.files.operating_system import relative_path
 
 if TYPE_CHECKING:
     from quorate.environments.conda.project import CondaProject
@@ -125,7 +126,7 @@ class ProjectFiles:
         is_limited = top in self.folders and not is_repository  # the home directory may have unrelated files
         folders = self.folders[: self.folders.index(top) + 1] if top and is_limited else self.folders
         paths = [*(path for folder in folders for path in _environment_files(folder)), *hidden]
-        return {path: os.path.relpath(path, folders[-1]) for path in paths}
+        return {path: relative_path(path, folders[-1]) for path in paths}
 
     @cached_property
     def _version_files(self) -> list[Path]:

@@ -23,6 +23,7 @@ from typing import Any
 from quorate.environments.projects.uv_settings import UV_S
 from quorate.errors import InvalidField, UserError
 from quorate.execute.packages.pip_settings import list_certificates, read_pip_options
+from quorate.files.operating_system import normal_path
 from quorate.files.saved_text import read_text
 from quorate.model.units import MIB
 
@@ -118,8 +119,8 @@ def _has_member(top: Path, table: Any, below: Sequence[Path]) -> bool:
     with suppress(LookupError, TypeError, AttributeError):
         members, others = (table["workspace"].get(key, ()) for key in ("members", "exclude"))
         names = [each.relative_to(top).as_posix() for each in below]
-        is_member = any(fnmatch(name, os.path.normpath(pattern)) for name in names for pattern in members)
-        return is_member and not any(fnmatch(name, os.path.normpath(pattern)) for name in names for pattern in others)
+        is_member = any(fnmatch(name, normal_path(pattern)) for name in names for pattern in members)
+        return is_member and not any(fnmatch(name, normal_path(pattern)) for name in names for pattern in others)
     return False
 
 

@@ -18,6 +18,7 @@ from quorate.environments.projects.project import normalised
 from quorate.environments.pure.package import COMPILED_FIX, CompiledPackage, Package, UnfitPackage, described, name_of
 from quorate.errors import BadScript, MissingPackage, UnreadableFile
 from quorate.execute.runtimes.published import PublishedRuntime
+from quorate.files.operating_system import relative_path
 from quorate.files.script_source import parsed
 from quorate.model.runs.workspace import path_problem
 
@@ -80,7 +81,7 @@ def files_below(place: Path) -> Iterator[str]:
         yield place.name
     for folder, folders, names in os.walk(place):
         folders[:] = [name for name in folders if name.isidentifier() or place.suffix or not name.startswith(".")]
-        yield from (os.path.relpath(os.path.join(folder, name), place.parent) for name in names)
+        yield from (relative_path(os.path.join(folder, name), place.parent) for name in names)
 
 
 def with_files(package: Package, site: Path, paths: list[str]) -> Package:

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import fcntl
 import os
 import shutil
+import sys
 import tempfile
 from collections import Counter
 from collections.abc import AsyncIterator
@@ -34,6 +34,9 @@ from quorate.files.job_paths import locate_kept
 from quorate.files.shared_folders import is_of_other_machine, mark_of_machine
 from quorate.model.job_parts.dataset import BLOCK_BYTES, HIDDEN_PATH, DataSet
 from quorate.model.runs.large_files import LocalFile
+
+if sys.platform != "win32":  # a client on Windows imports this module, but never runs a job
+    import fcntl
 
 LINGER_S = 1.0
 """How long the files are kept after a run, so that the next element of an array can reuse them."""

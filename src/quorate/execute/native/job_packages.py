@@ -15,8 +15,8 @@ import contextlib
 import functools
 import hashlib
 import os
-import resource
 import shutil
+import sys
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 
@@ -35,6 +35,9 @@ from quorate.model.locks.environment_lock import CondaPackage, EnvironmentLock
 from quorate.model.locks.wheel_lock import Wheel
 from quorate.model.serialization.codec import encode
 from quorate.model.units import MIB
+
+if sys.platform != "win32":  # a client on Windows imports this module, but never runs a job
+    import resource
 
 RECIPE = 1
 """The layout version in the entry names for /usr/local. Released editions depend on this layout, so a new layout needs

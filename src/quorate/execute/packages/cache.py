@@ -13,9 +13,9 @@ import asyncio
 import contextlib
 import ctypes
 import errno
-import fcntl
 import os
 import shutil
+import sys
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 from pathlib import Path
@@ -26,6 +26,9 @@ import msgspec
 from quorate.errors import DISK_FULL_CODES, DiskFull, InvalidField, WorldError
 from quorate.files.shared_folders import is_of_other_machine, mark_of_machine
 from quorate.model.units import MIB
+
+if sys.platform != "win32":  # a client on Windows imports this module, but never runs a job
+    import fcntl
 
 LIMIT_VARIABLE = "QUORATE_WHEEL_CACHE_MIB"
 LIMIT_MIB = 20_480

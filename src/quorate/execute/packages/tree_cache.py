@@ -8,9 +8,9 @@ directory and none for files. Contents are not compared.
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import logging
 import os
+import sys
 from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
 from typing import NamedTuple
@@ -19,6 +19,9 @@ import msgspec
 
 from quorate.errors import WorldError
 from quorate.execute.packages.cache import DRAFT, RECORD, CacheRecord, FolderCache, in_thread, locked
+
+if sys.platform != "win32":  # a client on Windows imports this module, but never runs a job
+    import fcntl
 
 INVENTORY = "inventory"  # the file that lists an entry's directories
 SENTINEL = "sentinel"  # a file with an old date in a draft, whose loss reveals that a cleaner has run

@@ -33,7 +33,8 @@ _READ_ONLY_DATA = 0x7
 _ID_MAPPED = 0x100000
 _PRIVATE = 0x40000
 _RECURSIVELY = 0x4000
-_libc = ctypes.CDLL(None, use_errno=True)
+if sys.platform != "win32":  # a client on Windows imports this module, but never runs a job
+    _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def clone_tree(path: bytes) -> int:
@@ -125,7 +126,7 @@ def _raise_on_error(result: int) -> int:
     return result
 
 
-_STARTED_AS = os.geteuid()
+_STARTED_AS = -1 if sys.platform == "win32" else os.geteuid()
 
 if __name__ == "__main__":
     main(int(sys.argv[1]))

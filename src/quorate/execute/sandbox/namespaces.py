@@ -11,6 +11,7 @@ import ctypes
 import os
 import select
 import signal
+import sys
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -29,7 +30,8 @@ _MOUNT_SETATTR = 442
 _AT_CURRENT_FOLDER = -100
 _AT_RECURSIVE = 0x8000
 _READ_ONLY = 0x1
-_libc = ctypes.CDLL(None, use_errno=True)
+if sys.platform != "win32":  # a client on Windows imports this module, but never runs a job
+    _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def enter(line: int) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-import resource
+import sys
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -15,6 +15,9 @@ from quorate.execute import frames, worker_jail
 from quorate.execute.parent_channel import ToParent
 from quorate.model.runs.trap import RunStatus
 from quorate.model.units import KIB
+
+if sys.platform != "win32":  # a client on Windows imports this module, but never runs a job
+    import resource
 
 WARM_S = 600
 """How long an idle worker may be reused. It exits by itself soon afterwards."""

@@ -34,7 +34,8 @@ from quorate.errors import (
 )
 from quorate.files.keys import read_secret
 from quorate.files.local_paths import require_local
-from quorate.files.private import open_private_replacement, sync_folder, world_error
+from quorate.files.operating_system import sync_folder
+from quorate.files.private import open_private_replacement, world_error
 from quorate.home.config import load_config, load_genesis
 from quorate.home.home_format import FORMAT_BYTES_MAX, SECOND, format_in, format_of
 from quorate.home.paths import AGENTS, FORMAT_FILE, is_local

@@ -7,7 +7,8 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from quorate.errors import InvalidField, PolicyRefused
-from quorate.files.private import replace_file, sync_folder
+from quorate.files.operating_system import sync_folder
+from quorate.files.private import replace_file
 from quorate.home.config import HANDOVER_CONSENT, NodeConfig, load_config, load_genesis
 from quorate.home.paths import is_local
 from quorate.model.nodes.addresses import parse_endpoint

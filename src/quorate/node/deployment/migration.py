@@ -18,7 +18,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from quorate.errors import DiskFull, NetworkRunning, PolicyRefused
-from quorate.files.private import FOLDER_MODE, sync_folder, world_error
+from quorate.files.operating_system import FOLDER_MODE, sync_folder
+from quorate.files.private import world_error
 from quorate.home.home_format import CARRIED, FIRST, TODAY, Format, format_of, require_usable, write_format
 from quorate.home.paths import FORMAT_FILE, stop_command
 from quorate.model.units import MIB

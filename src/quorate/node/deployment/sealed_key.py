@@ -9,7 +9,8 @@ from quorate.crypto.signing import Identity
 from quorate.errors import InvalidField, PolicyRefused, QuorateError, WorldError
 from quorate.files import tpm
 from quorate.files.keys import TPM_HEADER, read_secret, read_stored
-from quorate.files.private import create_private_file, replace_file, sync_folder, world_error
+from quorate.files.operating_system import sync_folder
+from quorate.files.private import create_private_file, replace_file, world_error
 from quorate.model.attestation import UNTESTED
 
 NODE_KEY = "node/identity.key"

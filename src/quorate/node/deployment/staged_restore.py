@@ -5,7 +5,8 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
-from quorate.files.private import sync_folder, world_error
+from quorate.files.operating_system import sync_folder
+from quorate.files.private import world_error
 
 STAGED = "restored"  # the directory in which a backup waits to replace the stores
 _FOLDERS, _STORE = ("blobs", "data"), "store.db"

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import os
 import shlex
 
+from quorate.files.operating_system import normal_path
 from quorate.model.runs.workspace import RunFile
 
 LAUNCHER_SUFFIX = ".launcher.sh"
@@ -24,7 +24,7 @@ def write_launcher(command: str, script: str) -> RunFile:
 
 def write_command_launcher(program: str) -> RunFile:
     """Return the launcher that starts `program`, and passes the step's arguments on."""
-    name = os.path.normpath(program).replace("/", "-").lstrip(".-")
+    name = normal_path(program).replace("/", "-").lstrip(".-")
     text = _START_COPY if "/" in program else ""
     text += '{0} "$@"\n'
     return RunFile(name + COMMAND_SUFFIX + LAUNCHER_SUFFIX, text.format(shlex.quote(program)).encode())

@@ -14,6 +14,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Literal, NamedTuple, TypeAlias
 
+from quorate.files.operating_system import normal_path, relative_path
 from quorate.model.runs.workspace import FILES_MAX
 from quorate.model.text_encodings import plain_bytes
 from quorate.model.units import MIB
@@ -75,7 +76,7 @@ def find_quoted_files(source: Path, text: str, kind: str | None) -> NamedFiles:
 
 def list_start_folders(source: Path) -> list[Path]:
     """Return the directories to which names in the script may be relative: the current one, then the script's own."""
-    return list(dict.fromkeys((Path(), Path(os.path.relpath(source.parent)))))
+    return list(dict.fromkeys((Path(), Path(relative_path(source.parent)))))
 
 
 def split_lines(text: str) -> Iterator[tuple[str, list[str]]]:
@@ -107,7 +108,7 @@ def find_named_files(candidates: Iterable[tuple[str, Use]], bases: list[Path]) -
     found = NamedFiles([], [], [folder for folder in folders if folder.parts[:1] != ("..",)])
     for name, use in names:
         for base in (*bases, *folders) if use != "write" else ():
-            path = Path(os.path.normpath(base / name))
+            path = Path(normal_path(base / name))
             if _keep_ordinary([path]):
                 found.stated.append(path)
             elif use == "list" and base in bases and os.path.isdir(path):
@@ -126,7 +127,7 @@ def _find_folders(bases: list[Path], names: list[str]) -> list[Path]:
     candidates = {part: None for name in names for part in (name, os.path.dirname(name)) if part.strip("./")}
     found: dict[Path, None] = {}
     for starts in (bases, found):
-        for path in [Path(os.path.normpath(base / name)) for base in starts for name in candidates]:
+        for path in [Path(normal_path(base / name)) for base in starts for name in candidates]:
             is_new = len(found) < FOLDERS_MAX and path.name.strip(".") and os.path.isdir(path)
             if is_new and all(Sieve().passes(one, Path(), is_folder=True) for one in (path, *path.parents[:-1])):
                 found[path] = None
@@ -135,7 +136,7 @@ def _find_folders(bases: list[Path], names: list[str]) -> list[Path]:
 
 def find_matches(folder: Path, pattern: str) -> list[Path]:
     names = islice(glob.iglob(glob.escape(pattern).replace("[*]", "*"), root_dir=folder), FILES_MAX + 1)
-    return _keep_ordinary(Path(os.path.normpath(os.path.join(folder, name))) for name in sorted(names))
+    return _keep_ordinary(Path(normal_path(os.path.join(folder, name))) for name in sorted(names))
 
 
 def _keep_ordinary(paths: Iterable[Path]) -> list[Path]:

@@ -16,6 +16,7 @@ from pathlib import Path
 
 from quorate.environments.projects.local_pythons import environments, text_of
 from quorate.environments.projects.project import folders_above, normalised
+from quorate.files.operating_system import relative_path
 from quorate.files.user_notes import ImportantNote
 from quorate.model.runs.workspace import PACKAGES, RunFile
 from quorate.scripts.languages.shell.commands import environments_named_in, is_environment
@@ -47,15 +48,15 @@ def describe_environment(
     projects = [path for path in nearby if _LISTS_PACKAGES.search(text_of(path))]
     facts: dict[str, object] = {
         "links": links,
-        "locked": sorted(map(os.path.relpath, locked)),
-        "projects": list(map(os.path.relpath, projects)),
+        "locked": sorted(map(relative_path, locked)),
+        "projects": list(map(relative_path, projects)),
         "names": [name for name in names if name in shell_text],
         "shortcuts": sorted({name for path in projects for name in _shortcuts_in(path)}),
         "has_dotenv": any(os.path.isfile(path.with_name(".env")) for path in projects if path.name == "Pipfile"),
         "versions": {normalised(name): versions[name] for name in sorted(versions)},
     }
     if package := needs.own_package:
-        facts["builds"] = {os.path.relpath(package.folder): package.backend}
+        facts["builds"] = {relative_path(package.folder): package.backend}
     return (RunFile(FACTS_FILE, json.dumps(facts).encode()),)
 
 

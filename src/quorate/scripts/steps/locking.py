@@ -36,6 +36,7 @@ from quorate.environments.wheels.uv import FoundWheel, Uv, minor_of, root_python
 from quorate.environments.wheels.yanked_files import warn_of_yanked
 from quorate.errors import BadScript, Fix, InvalidField, MissingPackage, Options, UserError, WorldError
 from quorate.files.file_formatting import some
+from quorate.files.operating_system import relative_path
 from quorate.files.user_notes import ImportantNote, ProgressNote, VersionNote
 from quorate.model.locks.environment_lock import PYTHON_2_VERSION, PYTHON_VERSIONS
 from quorate.model.runs.workspace import PACKAGES, RunFile
@@ -111,7 +112,7 @@ def _lock_activated(
     except Obstacle as obstacle:
         message = f'the job cannot have exactly your environment "{environment.name}", because {obstacle.cause}'
         raise UnmetPin(message, field="packages-from", fix=obstacle.fix or "omit --packages-from") from None
-    if names := some(sorted(map(os.path.relpath, ProjectFiles(needs.folder, needs.options).environment_files()))):
+    if names := some(sorted(map(relative_path, ProjectFiles(needs.folder, needs.options).environment_files()))):
         text = f'the job has the packages of your environment "{environment.name}", and sets aside {names}'
         public = f"the job has the packages of the author's environment, and sets aside {names}"
         locked = locked._replace(warnings=(VersionNote(text, public), *locked.warnings))

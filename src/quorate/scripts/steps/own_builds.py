@@ -13,6 +13,7 @@ from quorate.environments.import_reach import Reach
 from quorate.environments.projects.local_pythons import text_of
 from quorate.environments.projects.own_package import SETUP, OwnPackage, find_own_package
 from quorate.errors import MissingPackage
+from quorate.files.operating_system import relative_path
 from quorate.files.user_notes import ImportantNote
 from quorate.scripts.languages.python.entry_points import is_python, script_of
 from quorate.scripts.languages.python.script import MODULE, ReadScript, read_script
@@ -60,7 +61,7 @@ def report_unbuilt(steps: Sequence[ReadScript], helpers: Sequence[ReadScript], n
         for name, reach in _list_compiled_imports([read]):
             package = read.sources.package
             assert package is not None
-            place = "" if package.folder == Path.cwd() else f"change to {os.path.relpath(package.folder)}, and "
+            place = "" if package.folder == Path.cwd() else f"change to {relative_path(package.folder)}, and "
             fix = f"{place}run a shell script that has `pip install -e .` before the script's own command"
             message = f"{name} is the project's own compiled module, and no step builds it"
             error = MissingPackage(message, field=read.script.path, fix=fix)

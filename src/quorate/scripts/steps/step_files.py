@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from quorate.files.job_paths import name_of
+from quorate.files.operating_system import relative_path
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.runs.workspace import RunFile, path_problem
 from quorate.model.text_encodings import as_utf8, plain_bytes
@@ -75,7 +76,7 @@ def settle_files(
 
 
 def _has_only(need: Need, names: Collection[str]) -> bool:
-    return bool(need.files) and all(os.path.relpath(file.source) in names for file in need.files)
+    return bool(need.files) and all(relative_path(file.source) in names for file in need.files)
 
 
 def clean_started_scripts(
@@ -170,7 +171,7 @@ class _TextSearch:
             if path not in self._has and not path_problem(path):
                 self._has.add(path)
                 file = FoundFile(path, source, source.stat().st_size, "file")
-                yield Need(str(source), [file], [("file", named_as(path, source))], is_stated=is_stated)
+                yield Need(source.as_posix(), [file], [("file", named_as(path, source))], is_stated=is_stated)
 
     def _path_of(self, source: Path) -> str:
-        return self._job.path_of(os.path.relpath(source))
+        return self._job.path_of(relative_path(source))

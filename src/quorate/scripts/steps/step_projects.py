@@ -16,6 +16,7 @@ from quorate.environments.conda.project import CondaProject
 from quorate.environments.projects.project_files import ProjectFiles
 from quorate.environments.projects.unread_files import JobLanguages, describe_unread, require_usable
 from quorate.environments.version_options import UnmetPin
+from quorate.files.operating_system import relative_path
 from quorate.scripts.languages.python.script import ReadScript
 from quorate.scripts.languages.text_search import text_of
 from quorate.scripts.steps.job_packages import JobNeeds
@@ -141,7 +142,7 @@ def _resolve(paths: Iterable[Path]) -> set[Path]:
 
 
 def _show(paths: Collection[Path]) -> str:
-    return " and ".join(sorted(map(os.path.relpath, paths)))
+    return " and ".join(sorted(map(relative_path, paths)))
 
 
 def _conflict(what: str) -> UnmetPin:

@@ -55,7 +55,7 @@ def review(
     session = BrowserSession(command=COMMAND)
     pages = build_review_app(session, target, out)
     foreground.on_interruption("the review page has stopped")
-    return foreground.run(lambda: serve_pages(pages, session, port, output, "the page"))
+    return foreground.run(lambda: serve_pages(pages, session, port, output, "the page"), is_server=True)
 
 
 def _open_target(run: str, out: Path | None) -> HeldRun | Path:

@@ -23,7 +23,8 @@ from quorate.bundle.signatures import did_of_key
 from quorate.bundle.writer import write_bundle
 from quorate.errors import InvalidField, PolicyRefused, QuorateError, WrongKey, quote_word
 from quorate.files.file_formatting import printable, some
-from quorate.files.private import FILE_MODE, replace_file
+from quorate.files.operating_system import FILE_MODE
+from quorate.files.private import replace_file
 from quorate.files.zip_archives import ZipEntry, write_zip
 from quorate.products.requests.client import answer_files as layout
 from quorate.products.requests.client.answer_files import OpenedAnswer, check_answer, open_answer, read_texts

@@ -30,13 +30,13 @@ from quorate.bundle.writer import write_bundle
 from quorate.client.results.large_files import FileContent, LargeContent
 from quorate.errors import InvalidField, PolicyRefused
 from quorate.files.file_formatting import printable
+from quorate.files.operating_system import sync_folder
 from quorate.files.private import (
     create_private_file,
     lock_folder,
     make_private_folder,
     replace_file,
     sync_descriptor,
-    sync_folder,
     world_error,
 )
 from quorate.home.config import home_folder

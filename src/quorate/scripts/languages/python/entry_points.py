@@ -10,6 +10,7 @@ from pathlib import Path
 
 from quorate.environments.import_reach import Reach
 from quorate.errors import BadScript, InvalidField
+from quorate.files.operating_system import relative_path
 from quorate.files.script_source import parsed, python_source
 from quorate.model.text_encodings import plain_bytes
 from quorate.scripts.job_files import Named, placed
@@ -129,7 +130,7 @@ def _find_module(name: str, arguments: Sequence[str]) -> Script:
                 if root.joinpath(*names).is_dir()
                 else f"there is no module {name}"
             )
-            raise InvalidField(what, field="program", fix=f"choose a module of {os.path.relpath(root / names[0])}")
+            raise InvalidField(what, field="program", fix=f"choose a module of {relative_path(root / names[0])}")
     also = tuple(_list_loaded(name, arguments)) if name in _RUN_FILES else ()
     return Script(MODULE, b"", layout.folder, needs=(names[0],), project=layout, module=name, also=also)
 

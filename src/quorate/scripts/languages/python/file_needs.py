@@ -21,6 +21,7 @@ from typing import Any, NamedTuple
 from quorate.errors import BadScript, UnsentFiles
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import OUTSIDE, JobFolders
+from quorate.files.operating_system import normal_path, relative_path
 from quorate.guest.calling import FUNCTION
 from quorate.guest.values import unpack
 from quorate.model.runs.workspace import FILES_MAX, PACKAGES, path_problem
@@ -57,7 +58,7 @@ class Target(NamedTuple):
 
     @property
     def shown(self) -> str:
-        return os.path.normpath(os.path.join(self.source, self.pattern))
+        return normal_path(os.path.join(self.source, self.pattern))
 
     @property
     def is_outside(self) -> bool:
@@ -97,10 +98,8 @@ class Locator(NamedTuple):
         starts = {SCRIPT_FOLDER: (self.inside or ".", self.folder), WORKING_FOLDER: (".", Path())}
         path, folder = starts.get(first, (first or "/", Path(os.path.expanduser(first or "/"))))
         rest = rest.replace(UP, "..").lstrip("/")
-        source = os.path.normpath(folder / rest)
-        return self.job.path_of(posixpath.join(path, rest)), Path(
-            os.path.relpath(source) if first in starts else source
-        )
+        source = normal_path(folder / rest)
+        return self.job.path_of(posixpath.join(path, rest)), Path(relative_path(source) if first in starts else source)
 
 
 def base_after(use: PathUse, base: str | None) -> str | None:
@@ -238,7 +237,7 @@ class ScriptNeeds:
         for before, word in zip(["", *words], words, strict=False):
             if self.request.is_uploaded or re.fullmatch(_OUTPUT_OPTION, before) or not (kind := kind_of(Path(word))):
                 continue
-            is_sure = Path(os.path.normpath(word)) not in seen and word != ""
+            is_sure = Path(normal_path(word)) not in seen and word != ""
             if kind == "file":
                 yield PathUse("read", word, is_sure=is_sure and (is_hidden or "read" in unknown))
             elif is_sure and "list" in unknown:

@@ -8,6 +8,8 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import NamedTuple
 
+from quorate.files.operating_system import is_link, normal_path, relative_path
+
 _PROJECT_MARKS = ("pyproject.toml", "setup.py", "setup.cfg", "requirements.txt", ".git")
 
 
@@ -27,7 +29,7 @@ class ImportFolders(NamedTuple):
 
     def in_job(self, local: Path) -> str:
         """Return the job path of a local path. Code from above the working directory is placed inside it."""
-        path = os.path.normpath(os.path.join(self.inside, os.path.relpath(local, self.folder)))
+        path = normal_path(os.path.join(self.inside, relative_path(local, self.folder)))
         return "/".join(name for name in path.split("/") if name not in (".", ".."))
 
     def holds(self, local: Path) -> bool:
@@ -83,7 +85,9 @@ def modules_below(folder: Path, pattern: str, *, only_packages: bool = True) -> 
     mark, wanted = ("__init__.py", True) if only_packages else ("pyvenv.cfg", False)
     for inner, folders, names in os.walk(folder):
         folders[:] = sorted(
-            one for one in folders if one[0] != "." and os.path.isfile(f"{inner}/{one}/{mark}") is wanted
+            one
+            for one in folders
+            if one[0] != "." and os.path.isfile(f"{inner}/{one}/{mark}") is wanted and not is_link(f"{inner}/{one}")
         )
         found = (name for name in sorted(names) if fnmatchcase(name, pattern) or (only_packages and name == mark))
         yield from (path for name in found if not (path := Path(inner, name)).is_symlink())

@@ -24,6 +24,7 @@ from quorate.environments.import_reach import Reach
 from quorate.environments.projects.known_packages import PACKAGE_OF
 from quorate.errors import BadScript, TooLarge
 from quorate.execute.runtimes.published import published
+from quorate.files.operating_system import normal_path
 from quorate.files.script_source import python_source, syntax_of
 from quorate.model.runs.workspace import FILES_MAX, path_problem
 from quorate.scripts.languages.python.import_paths import ImportFolders, modules_below, package_root
@@ -49,7 +50,7 @@ _CALLS: Mapping[str, Callable[..., str]] = {
     **dict.fromkeys(("Path", "PurePath", "PosixPath", "join", "joinpath"), lambda *parts: os.path.join(*parts or ".")),
     **dict.fromkeys(("getcwd", "cwd"), os.getcwd),
     "dirname": os.path.dirname,
-    "normpath": os.path.normpath,
+    "normpath": normal_path,
     "with_name": lambda path, name: os.path.join(os.path.dirname(path), name),
     "format": lambda text, *_: re.sub(r"\{[^{}]*\}", ANY, text),
 }
@@ -315,7 +316,7 @@ def _relative_file(importer: Path, statement: ast.stmt, name: str) -> Path | Non
     if not isinstance(statement, ast.ImportFrom) or not statement.level:
         return None
     path = (statement.module or name.rpartition(".")[2]).replace(".", "/")
-    return Path(os.path.normpath(importer.joinpath(*[".."] * statement.level, f"{path}.py")))
+    return Path(normal_path(importer.joinpath(*[".."] * statement.level, f"{path}.py")))
 
 
 def _matching(folder: Path, pattern: str) -> list[str]:
@@ -402,7 +403,7 @@ class ComputedNames:
             case ast.Attribute(path, "parent"):
                 yield from map(os.path.dirname, self.values(path, depth))
             case ast.Subscript(ast.Attribute(path, "parents"), ast.Constant(int(up))) if up < _DEPTH_MAX:
-                yield from (os.path.normpath(text + "/.." * (up + 1)) for text in self.values(path, depth))
+                yield from (normal_path(text + "/.." * (up + 1)) for text in self.values(path, depth))
             case ast.Subscript(ast.Call(called, [path]), ast.Constant(0)) if self._is(called, "os.path.split"):
                 yield from map(os.path.dirname, self.values(path, depth))
             case ast.Subscript(listed, ast.Constant(0)) if self._is(listed, "sys.argv"):

@@ -27,6 +27,7 @@ from quorate.environments.pure.required_packages import find_required, may_impor
 from quorate.environments.version_options import VersionOptions
 from quorate.errors import BadScript, MissingPackage
 from quorate.execute.runtimes.published import PublishedRuntime, published, runtime_named
+from quorate.files.operating_system import relative_path
 from quorate.files.script_source import python_source, syntax_of
 from quorate.files.user_notes import ImportantNote
 from quorate.model.runs.workspace import PACKAGES, path_problem
@@ -343,7 +344,7 @@ def _locate_in_notebook(problem: ScriptProblem, script: Script) -> ScriptProblem
 
 
 def _failed_relative_import(file: Path, place: str) -> MissingPackage:
-    shown = os.path.relpath(file)
+    shown = relative_path(file)
     if os.path.isfile(file) or os.path.isdir(file.with_suffix("")):
         what = f"this relative import cannot reach {shown.removesuffix('.py')}"
         return MissingPackage(

@@ -23,6 +23,7 @@ from quorate.environments.conda.r_description import (
 from quorate.environments.conda.requirement import Need, Requirement, r_requirement
 from quorate.errors import InvalidField
 from quorate.files.file_formatting import printable
+from quorate.files.operating_system import relative_path
 from quorate.files.saved_text import read_bytes
 from quorate.files.user_notes import VersionNote
 from quorate.model.text_encodings import plain_bytes
@@ -86,7 +87,7 @@ def warn_of_profile(lock: Path) -> Iterator[VersionNote]:
     other = lock.with_name("renv") / "profiles" / name / "renv.lock"
     if name not in ("", "default") and os.path.isfile(other):
         public = "the job has the packages of renv.lock, and not those of renv's active profile"
-        yield VersionNote(f"{public}; fix: pass --packages-from {printable(os.path.relpath(other))}", public)
+        yield VersionNote(f"{public}; fix: pass --packages-from {printable(relative_path(other))}", public)
 
 
 def _text_of(path: Path) -> str:

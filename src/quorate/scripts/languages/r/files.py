@@ -8,6 +8,7 @@ import re
 from itertools import islice
 from pathlib import Path
 
+from quorate.files.operating_system import relative_path
 from quorate.scripts.languages.text_search import (
     QUOTED,
     NamedFiles,
@@ -40,7 +41,7 @@ def find_files(source: Path, text: str, kind: str | None) -> NamedFiles:
     if seeks_root:
         roots = [*glob.glob("*.Rproj"), *glob.glob(".here")] or filter(os.path.isfile, ("renv.lock", "DESCRIPTION"))
         found.stated.extend(map(Path, roots))
-        markers = (Path(os.path.relpath(folder / ".git")) for folder in (Path.cwd(), *Path.cwd().parents))
+        markers = (Path(relative_path(folder / ".git")) for folder in (Path.cwd(), *Path.cwd().parents))
         found.folders.extend(islice(filter(os.path.isdir, markers), 1))  # the job gets an empty .git as a marker
     return found
 

@@ -7,6 +7,7 @@ import re
 from itertools import islice
 from pathlib import Path
 
+from quorate.files.operating_system import normal_path
 from quorate.scripts.languages.shell.files import VARIABLE, WORD
 from quorate.scripts.languages.text_search import NAMES_MAX
 
@@ -56,7 +57,7 @@ def environments_named_in(text: str) -> list[str]:
         words = islice(dict.fromkeys(WORD.findall(VARIABLE.sub(".", text.replace("$HOME", "~")))), NAMES_MAX)
         folders = (word.partition("/bin/")[0] for word in words if "\0" not in word)
         found += [folder for folder in folders if folder and is_environment(Path(os.path.expanduser(folder)))]
-    return sorted({os.path.normpath(folder) for folder in found} - {".", "..", "/", "~"})
+    return sorted({normal_path(folder) for folder in found} - {".", "..", "/", "~"})
 
 
 def modules_named_in(text: str) -> set[str]:
