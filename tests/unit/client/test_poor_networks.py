@@ -7,6 +7,7 @@ import contextlib
 import re
 import socket
 import ssl
+from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 from typing import Any
@@ -53,7 +54,7 @@ def refuse(status: int) -> Behaviour:
     return behave
 
 
-class Server:
+class Server(ABC):
     """Listens on the loopback address, and ends its connections with the test."""
 
     def __init__(self) -> None:
@@ -61,8 +62,8 @@ class Server:
         self.connections = 0
         self._tasks: list[Any] = []
 
-    async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        raise NotImplementedError
+    @abstractmethod
+    async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None: ...
 
     async def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.connections += 1
