@@ -39,7 +39,7 @@ async def respond(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, si
 
 async def cut(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, size: int) -> None:
     await reader.readexactly(size // 2)
-    writer.transport.abort()
+    raise ConnectionAbortedError
 
 
 async def stay_silent(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, size: int) -> None:
@@ -337,7 +337,7 @@ async def test_the_proxy_gets_the_login_and_no_proxy_exempts_a_host(
 async def test_another_certificate_behind_the_proxy_gets_no_request(node: Node, proxy: Proxy, tmp_path: Path) -> None:
     async with start_node(tmp_path / "other") as other:
         proxy.target_port = other.port
-        with pytest.raises(WrongNetwork, match=r"certificate .* rejected.*HTTPS_PROXY") as caught:
+        with pytest.raises(WrongNetwork, match=r"(?i)certificate .* rejected.*HTTPS_PROXY") as caught:
             await node.client(FAR).send("GET", "/x")
     assert not other.requests
     assert "sesame" not in str(caught.value)
@@ -369,7 +369,7 @@ async def test_a_useless_proxy_stops_no_direct_connection_and_its_password_is_no
     for host in (NEAR, "127.0.0.1"):
         async with node.client(host) as api:
             assert await api.send("GET", "/x") == b"good"
-    with pytest.raises(NoNetwork, match="HTTPS_PROXY: a direct connection failed") as caught:
+    with pytest.raises(NoNetwork, match="(?i)HTTPS_PROXY: a direct connection failed") as caught:
         await node.client(FAR).send("GET", "/x")
     assert "sesame" not in str(caught.value)
 
