@@ -369,7 +369,7 @@ async def test_a_useless_proxy_stops_no_direct_connection_and_its_password_is_no
     for host in (NEAR, "127.0.0.1"):
         async with node.client(host) as api:
             assert await api.send("GET", "/x") == b"good"
-    with pytest.raises(NoNetwork, match="(?i)HTTPS_PROXY: a direct connection failed") as caught:
+    with pytest.raises(NoNetwork, match=r"(?i)HTTPS_PROXY: a direct connection failed") as caught:
         await node.client(FAR).send("GET", "/x")
     assert "sesame" not in str(caught.value)
 
