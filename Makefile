@@ -1,7 +1,7 @@
 # Every target prepares .venv by itself; nothing but python3 (3.11 to 3.14) and make is needed.
 # ARGS="..." is handed on: make test ARGS="-k receipt", make demo ARGS="--json"
 .POSIX:
-.PHONY: help setup demo test test-slow mutations check bench sim vectors page docs site guests shim release next-version proofs prover accelerator lock clean
+.PHONY: help setup demo test test-slow test-wine mutations check bench sim vectors page docs site guests shim release next-version proofs prover accelerator lock clean
 
 PYTHON_IN_VENV = .venv/bin/python
 
@@ -10,6 +10,7 @@ help:
 	@echo 'make demo     a Python script over a CSV file as a private job, up to its verified receipt'
 	@echo 'make test     the quick tests; ARGS=tests/products/services runs all tests below a path'
 	@echo 'make test-slow  all other tests; QUORATE_LONG=1 takes the large samples'
+	@echo 'make test-wine  the client for Windows under Wine, against a local network (needs wine, wine64 and binutils)'
 	@echo 'make mutations  break promises on purpose, and see that tests notice; ARGS="--draw 10" takes ten'
 	@echo 'make check    style, types and import directions'
 	@echo 'make sim      whole networks on virtual time, with faults'
@@ -42,6 +43,12 @@ test:
 test-slow:
 	@sh scripts/setup guests
 	@$(PYTHON_IN_VENV) scripts/run_tests.py --slow $(ARGS)
+
+test-wine:
+	@sh scripts/setup guests
+	@$(PYTHON_IN_VENV) scripts/wine.py
+	@.venv/bin/quorate runtime add python-small
+	@$(PYTHON_IN_VENV) -m pytest tests/wine/windows_client.py $(ARGS)
 
 mutations:
 	@sh scripts/setup guests

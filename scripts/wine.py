@@ -22,6 +22,7 @@ ROOT = Path(__file__).resolve().parent.parent
 FOLDER = ROOT / "build" / "wine"
 PYTHON, PREFIX = FOLDER / "python", FOLDER / "prefix"
 VERSION = "3.12"
+TEST_PACKAGES = ("pytest", "pytest-asyncio", "pytest-timeout")
 VARIABLES = {
     "WINEPREFIX": str(PREFIX),
     "WINEDEBUG": "-all",
@@ -59,7 +60,7 @@ def create_prefix() -> None:
 def install_client() -> None:
     site = PYTHON / "Lib" / "site-packages"
     locks = [f"--constraint={ROOT}/requirements-{name}.lock" for name in ("dev", "shares", "guests")]
-    wanted = ["-r", str(ROOT / "pyproject.toml"), "--extra=shares", "--extra=studies", "pytest", "pytest-timeout"]
+    wanted = ["-r", str(ROOT / "pyproject.toml"), "--extra=shares", "--extra=studies", *TEST_PACKAGES]
     target = [f"--target={site}", f"--python-version={VERSION}", "--python-platform=x86_64-pc-windows-msvc"]
     run(find_uv_bin(), "pip", "install", "--quiet", "--only-binary=:all:", *target, *locks, *wanted)
     own = distribution("quorate")

@@ -1,4 +1,5 @@
-# The style, the types and the quick tests on each promised Python. A change must also pass `.ci/run`.
+# The style, the types and the quick tests on each promised Python, and the client on Windows and macOS.
+# A change must also pass `.ci/run`.
 # actionlint accepts this file, but it has not run on GitHub.
 name: Checks
 
@@ -29,3 +30,21 @@ jobs:
           python-version: ${{ matrix.python }}
       - run: make check
       - run: env -u CI make test # with CI=true a skip is a failure, and some tests need root
+
+  # Only the client runs on these systems. `make test-wine` runs the same tests under Wine.
+  client:
+    strategy:
+      fail-fast: false
+      matrix:
+        system: [windows-2025, macos-15]
+    runs-on: ${{ matrix.system }}
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.12"
+      - run: python -m pip install . pytest pytest-asyncio pytest-timeout
+      - run: python -m pytest --noconftest tests/portable

@@ -16,6 +16,7 @@ from quorate.bundle.format import OUTCOME, RECIPE, REQUEST_MARKS
 from quorate.bundle.large_folder import locate_large_folder
 from quorate.bundle.listing import ENTRIES_MAX, StoredFile, is_added_by_tool, is_bundle, list_files
 from quorate.errors import BadBundle, UnreadableFile
+from quorate.files.disk_names import require_plain_names
 from quorate.files.file_formatting import printable, some
 from quorate.model.units import MIB
 
@@ -157,8 +158,8 @@ def _choose(top: Path, candidates: list[str], fix: str) -> FoundBundle | None:
 
 def _unpack(file: StoredFile, name: str, folder: Path) -> None:
     """Write a file of the archive below `folder`."""
-    # The listing rejects `..`, but not a Windows drive name below the top directory.
-    if name.count("/") > _DEPTH_MAX or not (folder / name).is_relative_to(folder):
+    require_plain_names([name], "bundle")
+    if name.count("/") > _DEPTH_MAX:
         raise UnreadableFile(f"cannot unpack {name[-200:]!a}", field="bundle", fix=_UNPACK)
     try:
         (folder / name).parent.mkdir(parents=True, exist_ok=True)

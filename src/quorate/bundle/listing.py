@@ -14,6 +14,7 @@ from typing import NamedTuple
 from quorate.bundle.format import OUTCOME, RECIPE, REQUEST_MARKS, SIGNATURES, STDOUT
 from quorate.errors import BadBundle, UnreadableFile
 from quorate.files.file_formatting import printable
+from quorate.files.operating_system import is_link
 from quorate.files.zip_archives import BLOCK_BYTES, ZIP_MAGIC, DamagedEntry, ZipReader
 from quorate.model.units import MIB
 
@@ -161,7 +162,7 @@ def _walk_folder(top: Path) -> Iterator[tuple[str, StoredFile]]:
                     )
                 if name == ".git":
                     continue
-                if stat.S_ISDIR(status.st_mode):
+                if stat.S_ISDIR(status.st_mode) and not is_link(entry.path):
                     pending.append(f"{name}/")
                 elif stat.S_ISREG(status.st_mode):
                     yield name, StoredFile(status.st_size, partial(_read_file, Path(entry.path), status.st_size))

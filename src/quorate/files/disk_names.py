@@ -18,13 +18,13 @@ import re
 import tempfile
 import unicodedata
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from functools import cache
 from itertools import count
 from pathlib import Path
 from typing import NamedTuple
 
-from quorate.errors import DISK_FULL_CODES
+from quorate.errors import DISK_FULL_CODES, InvalidField
 from quorate.files.free_space import find_nearest_folder
 from quorate.files.operating_system import IS_WINDOWS
 
@@ -78,6 +78,13 @@ def _touch_if_allowed(file: Path) -> None:
 def is_odd_on_windows(name: str) -> bool:
     """Return whether Windows forbids this name of one file or directory, or may take it for something else."""
     return bool(_FORBIDDEN_ON_WINDOWS.search(name) or _SHORT_NAME.fullmatch(name))
+
+
+def require_plain_names(paths: Iterable[str], field: str) -> None:
+    """On Windows, raise InvalidField for a path with an odd name. This is for others' files that cannot be renamed."""
+    if IS_WINDOWS and (odd := [path for path in paths if any(map(is_odd_on_windows, path.split("/")))]):
+        message = f"Windows cannot have a file named {odd[0][-200:]!a}"
+        raise InvalidField(message, field=field, fix="ask its author to rename it, or run the command in WSL 2")
 
 
 def _keeps_name(folder: Path, name: str) -> bool:

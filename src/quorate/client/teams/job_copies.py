@@ -30,6 +30,7 @@ from quorate.execute.native.edition_starter import settings_of
 from quorate.execute.native.program import lock_of
 from quorate.execute.runtimes.published import runtime_of
 from quorate.execute.starter_packing import GUEST_PACKAGE, STARTER
+from quorate.files.disk_names import require_plain_names
 from quorate.files.job_paths import name_of
 from quorate.market.slot_waits import TRANSFER_MS, keeps_waiting_members
 from quorate.model.job import JobCore
@@ -372,10 +373,12 @@ def _runtime_name(core: JobCore) -> str:
 
 
 def write_files(files: Mapping[str, bytes], folder: Path) -> None:
-    """Write the files into a new directory. `Workspace` has checked that no path leaves it."""
+    """Write the files into a new directory. `Workspace` has checked that no path leaves it on Linux."""
+    require_plain_names(files, "job")
     for path, content in files.items():
         (folder / path).parent.mkdir(parents=True, exist_ok=True)
-        (folder / path).write_bytes(content)
+        with (folder / path).open("xb") as file:  # a disk that ignores case must not lose one of two files
+            file.write(content)
 
 
 # The rest chooses the packages for a copy whose code was changed. No package of the original changes its version.

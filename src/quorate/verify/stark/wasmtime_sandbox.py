@@ -16,11 +16,9 @@ from typing import Any, Final
 
 import wasmtime
 
-from quorate.errors import ForbiddenImport, MalformedModule, PolicyRefused, UnsupportedMachine, WorldError
+from quorate.errors import ForbiddenImport, MalformedModule, UnsupportedMachine, WorldError
 from quorate.execute.wasm import settings
 from quorate.execute.wasm.code_cache import KEY_BYTES, ArtefactStore, locate_user_store
-from quorate.files.keys import write_secret
-from quorate.files.operating_system import find_exposure, open_private
 from quorate.model.units import MIB, Digest
 from quorate.verify.stark.limits import ProverLimits, run_with_watchdog
 from quorate.verify.stark.wire import WireRefusal, decode_printable
@@ -184,11 +182,16 @@ def _load_cache_key(path: Path) -> bytes | None:
     Return None if another user could have read or written it, because that user could then plant code in the cache.
     """
     if not os.path.lexists(path):
-        with contextlib.suppress(PolicyRefused):  # if two processes race, the first one's key is kept
-            write_secret(path, os.urandom(KEY_BYTES))
-    with open(open_private(path, os.O_RDONLY), "rb") as file:
-        is_usable = not find_exposure(file.fileno(), path) and os.fstat(file.fileno()).st_size == KEY_BYTES
-        return file.read() if is_usable else None
+        import tempfile
+
+        with tempfile.NamedTemporaryFile(dir=path.parent) as draft, contextlib.suppress(FileExistsError):
+            draft.write(os.urandom(KEY_BYTES))
+            draft.flush()
+            os.link(draft.name, path)  # if two processes race, the first one's key is kept
+    with open(os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK), "rb") as file:
+        found = os.fstat(file.fileno())
+        is_own = found.st_uid == os.geteuid() and not found.st_mode & 0o077 and found.st_size == KEY_BYTES
+        return file.read() if is_own else None
 
 
 def user_store() -> ArtefactStore | None:
@@ -196,6 +199,8 @@ def user_store() -> ArtefactStore | None:
 
     Return None if the cache cannot be used or trusted. Each process then compiles for itself.
     """
+    if os.name == "nt":  # the cache relies on the permissions and the open flags of Unix
+        return None
     folder = locate_user_store("proofs")
     try:
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -7,6 +7,7 @@ table whose cells are the operators' own coefficients.
 from __future__ import annotations
 
 import operator
+from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import Any
 
@@ -21,12 +22,12 @@ _METHODS = frozenset({
 })  # fmt: skip
 
 
-class FitTable(Summary):
+class FitTable(Summary, ABC):
     """The table of a regression."""
 
+    @abstractmethod
     def list_coefficients(self) -> list[Secret]:
         """Return the coefficients as secrets of the operators, in the order of the table."""
-        raise NotImplementedError
 
 
 class _Cell:

@@ -290,8 +290,11 @@ class SecretFrame(WithoutRows):
         suffixes: tuple[str | None, str | None] = ("_x", "_y"),
         validate: str | None = None,
     ) -> SecretFrame:
-        """Join two tables on one key. It may repeat in one of them if `validate` or `qs.expect` says so. Nobody learns
-        which rows match."""
+        """Join two tables on one key. Nobody learns which rows match.
+
+        Args:
+            validate: As in pandas, such as `many_to_one`. A key may repeat in one table if this or `qs.expect` allows.
+        """
         keys = on or left_on, on or right_on
         if not isinstance(right, SecretFrame) or not all(isinstance(key, str) for key in keys):
             raise NotOnShares("merge needs another secret table and one key column", fix="pass its name as on=")

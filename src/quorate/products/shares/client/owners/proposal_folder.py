@@ -19,6 +19,7 @@ from quorate.client.wall_clock import now_ms
 from quorate.crypto.digests import blob_digest, value_digest
 from quorate.crypto.signing import Identity, node_id, verify
 from quorate.errors import BadCommitment, BadProposal, BadSignature, InvalidField, QuorateError, UnreadableFile
+from quorate.files.disk_names import require_plain_names
 from quorate.files.replacement import open_replacement
 from quorate.model.job import PARTS
 from quorate.model.proposal_files import JoinedFile, LastWord, LastWordFile, ProposalFile
@@ -104,12 +105,14 @@ class ProposalFolder:
             )
 
     def has(self, name: str) -> bool:
+        require_plain_names([name], "proposal")  # the proposer may have called an owner nul
         return os.path.isfile(self.folder / name)  # unlike Path.is_file, this never raises
 
     def read(self, name: str, kind: type[V]) -> V:
         return decode(content_of(self.folder / name, name, kind.size_max), kind)
 
     def write(self, name: str, value: Value) -> None:
+        require_plain_names([name], "proposal")
         put(self.folder, name, encode(value))
 
     def joined(self, at: int) -> JoinedFile | None:

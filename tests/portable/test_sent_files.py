@@ -1,0 +1,51 @@
+"""A job has the same files from every system, under paths with slashes, and keys stay behind."""
+
+import os
+import sys
+from pathlib import Path
+
+import pytest
+
+from quorate.client.each.file_drafts import find_files
+from quorate.files.job_paths import job_folders
+from quorate.scripts.excluded_files import Sieve, is_secret
+from quorate.scripts.job_files import gather_files, listed
+
+SENT = ("data/sales.csv", "data/raw/größe.csv", "helpers/tool.py")
+WITHHELD = (".env", "data/credentials.json", ".ssh/config", "data/.aws/config", ".venv/pyvenv.cfg", ".git/config")
+
+
+@pytest.fixture(autouse=True)
+def project(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    for path in map(Path, (*SENT, *WITHHELD)):
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_bytes(b"a,b\r\n1,2\x1a\n")
+
+
+def test_a_directory_is_sent_without_its_keys():
+    files = gather_files([], ["."], sieve := Sieve())
+    assert [(file.path, file.content) for file in files] == [(path, b"a,b\r\n1,2\x1a\n") for path in sorted(SENT)]
+    assert sorted(sieve.left_out) == [".env", ".ssh/", ".venv/", "data/.aws/", "data/credentials.json"]
+
+
+def test_a_file_keeps_its_path_however_it_is_typed(tmp_path):
+    native = os.path.join("data", "sales.csv")
+    assert [file.path for file in listed([native, tmp_path / native, "./data/sales.csv"])] == ["data/sales.csv"]
+
+
+def test_the_runs_of_a_batch_are_named_with_slashes():
+    runs = find_files(os.path.join("data", "**", "*.csv"), Path("elements"))
+    assert [run.files[0].local.path for run in runs] == sorted(SENT[:2])
+
+
+def test_the_working_directory_of_a_job_is_a_path_of_linux(tmp_path):
+    folders = job_folders(is_nameless=False)
+    assert folders.folder == tmp_path.as_posix().removeprefix(tmp_path.drive)
+    assert folders.home.startswith("/")
+
+
+def test_a_key_is_known_under_every_name_that_opens_it():
+    others = (".env.", ".SSH/config", "data/CREDENTIALS.JSON ") if sys.platform == "win32" else ()
+    assert all(is_secret(Path(name), Path()) for name in (*WITHHELD[:4], *others))
+    assert not any(is_secret(Path(name), Path()) for name in SENT)
