@@ -82,10 +82,10 @@ class Laptop:
             process.kill()
         for reader in readers:
             reader.join(2)
-        return subprocess.CompletedProcess(arguments, code, *(text.decode() for text in texts))
+        return subprocess.CompletedProcess(arguments, code, *(text.decode(errors="replace") for text in texts))
 
     def quorate(self, *words, code=0, **options):
-        done = self.python("-m", "quorate", *words, **options)
+        done = self.python("-P", "-m", "quorate", *words, **options)
         assert done.returncode == code, done.stdout + done.stderr
         return done
 
@@ -160,12 +160,14 @@ def test_doctor_checks_the_keys_and_the_node(laptop):
 def test_a_script_has_the_same_files_and_results_as_from_linux(laptop, team, here):
     files = {"main.py": LISTS_ITS_FILES, "helpers/tool.py": "WORD = 'süß'\r\n", "data/sales.csv": "a,b\r\n1,\x1a\r\n"}
     write_files(files | {"data/.env": "TOKEN=1", "data/.ssh/config": "Host x", "data/raw/b.txt": "b"})
-    windows = laptop.quorate("run", *SMALL, "--send-needed", "--dir", ".\\data", "--out", "w", "main.py")
-    linux = quorate(team, "run", *SMALL, "--send-needed", "--dir", "data", "--out", "l", "main.py")
+    windows = laptop.quorate("run", *SMALL, "--send-needed", "--dir", ".\\data", "main.py")
+    made = Path("größe.txt").read_bytes()
+    Path("größe.txt").unlink()
+    linux = quorate(team, "run", *SMALL, "--send-needed", "--dir", "data", "main.py")
     assert windows.stdout == linux.stdout
     assert "./data/raw b.txt" in windows.stdout
     assert re.search("left out.*data/.env.*data/.ssh/", windows.stderr)
-    assert Path("w/größe.txt").read_bytes() == Path("l/größe.txt").read_bytes() == "a,b\r\n1,\x1a\r\nsüß".encode()
+    assert made == Path("größe.txt").read_bytes() == "a,b\r\n1,\x1a\r\nsüß".encode()
     laptop.quorate("receipt", "--out", "job.json")
     assert laptop.quorate("verify", "job.json").stdout.startswith("valid")
 
@@ -191,7 +193,7 @@ def test_each_hostile_result_name_is_harmless(laptop, here):
     wanted = {SAFE_NAMES[name]: name for name in names if name in SAFE_NAMES} | {"A.txt": "A.txt", "a.1.txt": "a.txt"}
     assert {name: path.read_text() for name, path in saved.items() if name != "main.py"} == wanted
     assert "forbids some names" in done.stderr
-    assert "run.bat" in done.stderr
+    assert "left out git.EXE" in done.stderr
 
 
 def test_functions_run_as_jobs(laptop):
@@ -212,9 +214,9 @@ def list_feeders(laptop):
 
 def test_a_killed_batch_resumes_with_one_feeder_and_pays_each_run_once(laptop):
     script = "import sys\nsum(range(10**6))\nopen('copy.txt', 'w').write(open(sys.argv[1]).read())"
-    write_files({"copy.py": script} | {f"in/{number}.txt": str(number) for number in range(40)})
+    write_files({"twin.py": script} | {f"in/{number}.txt": str(number) for number in range(40)})
     before = len(laptop.answer("list", "--limit", "1000")["jobs"])
-    laptop.quorate("submit", *SMALL, "--each", "in\\*.txt", "copy.py")
+    laptop.quorate("submit", *SMALL, "--each", "in\\*.txt", "twin.py")
     until(lambda: any(Path().glob("elements/*/copy.txt")), HUNG_S, 0.02)
     (feeder,) = list_feeders(laptop)
     os.kill(feeder, signal.SIGKILL)
@@ -245,7 +247,7 @@ def test_an_owner_joins_a_study_with_a_workbook(laptop, team):
             sheet.write_row(number, 0, line.split(","))
     answer(team, "key", "new", "hospital")
     results = []
-    for owner in ("hospital", f"hospital={laptop.answer('key', 'show')['account']}"):
+    for owner in ("hospital", f"hospital={laptop.answer('key', 'show')['did']}"):
         answer(team, "shares", "propose", "linked.py", "--with", owner, "--out", folder := f"{len(results)}.proposal")
         join = ("shares", "join", folder, "stays.xlsx", "--yes")
         joining = threading.Thread(
@@ -260,8 +262,8 @@ def test_an_owner_joins_a_study_with_a_workbook(laptop, team):
 
 
 def test_proofs_and_bundles_are_verified(laptop):
-    shutil.copy(ROOT / "tests/releases/0.2.0/verified/score.proof", ".")
-    assert laptop.quorate("verify", "score.proof", code=11).stdout.startswith("consistent")
+    proof = ROOT / "tests/releases/0.2.0/verified/score.proof"
+    assert laptop.quorate("verify", f"Z:{proof}", code=11).stdout.startswith("consistent")
     bundle = min((ROOT / "tests/releases/0.7.0/bundles").glob("*.zip"))
     assert laptop.quorate("verify", f"Z:{bundle}", code=11).stdout.startswith("consistent")
 

@@ -123,7 +123,7 @@ class MapParts(PartWindow[StartedCalls, CallRuns]):
                 with contextlib.suppress(errors.UserError):  # the API token may not allow this query
                     self._observe_providers(compute)
             is_journaled = self.has_parts or self._calls.is_awaited
-            if self._calls.is_map and os.name == "posix":  # idempotency keys need POSIX file locks
+            if self._calls.is_map:
                 sources = self._drafts.sources()
                 self._open_journal(compute, sources)
                 is_journaled = is_journaled or not fits_one_job(sources, self._calls.inputs)

@@ -7,11 +7,14 @@ directory every second, and the others stop waiting when these updates stop.
 from __future__ import annotations
 
 import asyncio
-import fcntl
 import os
+import sys
 import time
 from pathlib import Path
 from typing import Self
+
+if sys.platform != "win32":  # a client on Windows imports this module, but never runs a job
+    import fcntl
 
 TOUCH_S = 1.0
 SILENCE_S = 10.0  # a holder that has not touched the directory for this long counts as frozen
