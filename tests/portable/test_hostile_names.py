@@ -1,13 +1,16 @@
 """Names that a stranger's job or archive may choose, and that Windows would take for paths, devices or other files."""
 
+import io
 import os
 import sys
 import zipfile
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from quorate.bundle.archives import find_bundle
+from quorate.client import job_forms
 from quorate.client.results import result_files
 from quorate.client.results.result_files import describe_folded, save_files
 from quorate.client.teams.job_copies import write_files
@@ -34,7 +37,16 @@ SAFE_NAMES = {
     "GIT~1/config": "GIT_1/config",
     "line\nbreak": "line_break",
 }
-RUN_BY_WINDOWS = ("run.bat", "git.EXE", "x.pyd", "python.js", "sub/a.lnk", "sub/Desktop.ini", "node?modules/x.txt")
+RUN_BY_WINDOWS = (
+    "run.bat",
+    "setup.msi",
+    "git.EXE",
+    "x.pyd",
+    "python.js",
+    "sub/a.lnk",
+    "sub/Desktop.ini",
+    "node?modules/x.txt",
+)
 
 
 @pytest.fixture
@@ -64,6 +76,18 @@ def test_a_safe_name_replaces_no_other_result_and_no_file_of_the_user(here):
     save_files({"a:b": b"1", "a?b": b"2", "a_b": b"3", "b:c": b"4", "d:/e": b"5", "d_/e": b"6"})
     wanted = {"a_b": b"3", "a_b.1": b"1", "a_b.2": b"2", "b_c": b"mine", "b_c.1": b"4", "d_/e": b"6", "d_.1/e": b"5"}
     assert read_tree(here) == wanted
+
+
+def test_a_directory_for_results_gets_the_newest_content_under_the_safe_name(here):
+    for content in (b"old", b"new"):
+        save_files({"t 10:30.csv": content}, Path("out"))
+    assert read_tree(here) == {"out/t 10_30.csv": b"new"}
+
+
+def test_an_upload_with_a_path_of_windows_is_refused(here, tmp_path):
+    with pytest.raises(InvalidField, match="Windows cannot have a file named"):
+        job_forms._save_upload(SimpleNamespace(filename="..\\up.txt", file=io.BytesIO(b"x")), here)
+    assert not read_tree(tmp_path)
 
 
 def test_files_that_windows_runs_are_withheld(here):

@@ -8,6 +8,7 @@ import pytest
 
 from quorate.client.each.file_drafts import find_files
 from quorate.files.job_paths import job_folders
+from quorate.files.operating_system import is_remote_path
 from quorate.scripts.excluded_files import Sieve, is_secret
 from quorate.scripts.job_files import gather_files, listed
 
@@ -49,3 +50,17 @@ def test_a_key_is_known_under_every_name_that_opens_it():
     others = (".env.", ".SSH/config", "data/CREDENTIALS.JSON ") if sys.platform == "win32" else ()
     assert all(is_secret(Path(name), Path()) for name in (*WITHHELD[:4], *others))
     assert not any(is_secret(Path(name), Path()) for name in SENT)
+
+
+def test_the_top_of_a_drive_is_an_ordinary_directory(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path.anchor)
+    inner = (tmp_path / "data" / "sales.csv").relative_to(tmp_path.anchor)
+    assert listed([inner])[0].path == (inner.as_posix() if sys.platform == "win32" else "sales.csv")
+
+
+@pytest.mark.parametrize(
+    "name", [r"\\host\share", "//host/share", r"../\\host\share", r"\??\UNC\host", "data/NUL"], ids=range(5)
+)
+def test_windows_never_looks_up_a_name_that_leads_to_another_machine_or_a_device(name):
+    assert is_remote_path(name) == (sys.platform == "win32")
+    assert not any(map(is_remote_path, ("data\\sales.csv", "C:\\data", "../a//b", "null.txt")))

@@ -180,6 +180,13 @@ def test_a_script_may_open_files_by_paths_of_windows(laptop):
     assert laptop.quorate("run", *SMALL, *files, "main.py").stdout == "first second\n"
 
 
+def test_a_listing_by_a_path_of_windows_is_refused(laptop):
+    write_files({"main.py": "import glob\nprint(glob.glob('data\\\\raw/*.csv'))", "data/raw/a.csv": "a"})
+    done = laptop.python("-m", "quorate", "run", *SMALL, "--send-needed", "main.py")
+    assert done.returncode
+    assert "write the path with /" in done.stderr
+
+
 def test_standard_input_and_output_are_bytes(laptop):
     shutil.copy(ROOT / "examples" / "guests" / "reverse.wasm", ".")
     assert laptop.quorate("run", "reverse.wasm", stdin=b"a\r\n\x1ab\n").stdout == "\nb\x1a\n\ra"
@@ -216,7 +223,7 @@ def test_a_killed_batch_resumes_with_one_feeder_and_pays_each_run_once(laptop):
     script = "import sys\nsum(range(10**6))\nopen('copy.txt', 'w').write(open(sys.argv[1]).read())"
     write_files({"twin.py": script} | {f"in/{number}.txt": str(number) for number in range(40)})
     before = len(laptop.answer("list", "--limit", "1000")["jobs"])
-    laptop.quorate("submit", *SMALL, "--each", "in\\*.txt", "twin.py")
+    batch = laptop.answer("submit", *SMALL, "--each", "in\\*.txt", "twin.py")["batch"]
     until(lambda: any(Path().glob("elements/*/copy.txt")), HUNG_S, 0.02)
     (feeder,) = list_feeders(laptop)
     os.kill(feeder, signal.SIGKILL)
@@ -230,7 +237,7 @@ def test_a_killed_batch_resumes_with_one_feeder_and_pays_each_run_once(laptop):
 
     threading.Thread(target=count_feeders, daemon=True).start()
     try:
-        laptop.quorate("status", "--watch")
+        assert "resumed" in laptop.quorate("status", batch, "--watch").stderr
     finally:
         is_over.set()
     assert max(counts) == 1

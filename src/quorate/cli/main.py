@@ -27,7 +27,12 @@ from quorate.errors import (
     WorldError,
     join_lines,
 )
-from quorate.files.operating_system import build_linux_error, ignore_programs_here, lacks_unix, refuse_on_windows
+from quorate.files.operating_system import (
+    build_linux_error,
+    exclude_working_directory_from_path,
+    lacks_unix,
+    refuse_on_windows,
+)
 
 if TYPE_CHECKING:
     from quorate.client.local.places import Place
@@ -46,7 +51,7 @@ def main(arguments: Sequence[str] | None = None, place: Place | None = None) -> 
     """Run one command, and return its exit code. A preloaded ("warm") process passes its ready workers in `place`."""
     given = list(sys.argv[1:] if arguments is None else arguments)
     code = 0
-    ignore_programs_here()
+    exclude_working_directory_from_path()
     broken_pipe.outlive_readers()
     try:
         code = _run(given, place)

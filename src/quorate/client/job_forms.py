@@ -22,6 +22,7 @@ from quorate.client.drafting.request_to_job import RunRequest, builder_of, refus
 from quorate.client.proofs.arguments import named_texts
 from quorate.client.user_text.typed_numbers import whole_number
 from quorate.errors import ContradictoryOptions, InvalidField, MissingPackage, PolicyRefused, QuorateError
+from quorate.files.disk_names import require_plain_names
 from quorate.model.buying import NOW
 from quorate.model.demands import ProofMethod
 from quorate.model.runs.workspace import path_problem
@@ -194,6 +195,7 @@ def _save_upload(upload: UploadFile, folder: Path) -> Path:
         raise InvalidField(
             f"{name[:80]!r} is not a valid name for a file of a job", field="file", fix="rename the file"
         )
+    require_plain_names([name], "file")
     try:
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         with (folder / name).open("xb") as file:

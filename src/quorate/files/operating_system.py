@@ -1,7 +1,7 @@
 """What differs between Windows and the POSIX systems: private files, locks, links, terminals, processes and paths.
 
-Other modules of the client call these functions instead of asking for the system. The libraries of one system are
-imported inside the functions, because most commands need none of them and `quorate-verify` is installed without them.
+The libraries of one system are imported inside the functions, because most commands need none of them and
+`quorate-verify` is installed without them.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ def refuse_on_windows(what: str) -> None:
         raise build_linux_error(what)
 
 
-def ignore_programs_here() -> None:
+def exclude_working_directory_from_path() -> None:
     """Keep Windows from taking a program such as git from the current directory, which may be a stranger's."""
     if IS_WINDOWS:
         os.environ["NODEFAULTCURRENTDIRECTORYINEXEPATH"] = "1"
@@ -74,7 +74,7 @@ def _locate_own_folder(variable: str, default: str, name_on_windows: str) -> str
 def open_private(path: AnyPath, flags: int) -> int:
     """Open a file like `os.open`, but follow no link and wait for no pipe. A new file is the user's alone."""
     if sys.platform == "win32":
-        return _open_on_windows(path, flags, is_alone=False)
+        return _open_on_windows(path, flags, is_exclusive=False)
     return os.open(path, flags | os.O_NOFOLLOW | os.O_NONBLOCK, FILE_MODE)
 
 
@@ -87,9 +87,9 @@ def open_locked(path: AnyPath, flags: int, *, is_shared: bool = False, waits: bo
         # A child process cannot inherit a lock on a range of bytes, but it can inherit a file that is not shared.
         while waits:
             with contextlib.suppress(BlockingIOError):
-                return _open_on_windows(path, flags, is_alone=not is_shared)
+                return _open_on_windows(path, flags, is_exclusive=not is_shared)
             time.sleep(POLL_S)
-        return _open_on_windows(path, flags, is_alone=not is_shared)
+        return _open_on_windows(path, flags, is_exclusive=not is_shared)
     import fcntl
 
     descriptor = open_private(path, flags)
@@ -222,7 +222,7 @@ if sys.platform == "win32":
         granted = (entry[-1] for entry in entries if entry[0][0] != win32security.ACCESS_DENIED_ACE_TYPE)
         return win32security.ConvertSidToStringSid(owner), set(map(win32security.ConvertSidToStringSid, granted))
 
-    def _open_on_windows(path: AnyPath, flags: int, *, is_alone: bool) -> int:
+    def _open_on_windows(path: AnyPath, flags: int, *, is_exclusive: bool) -> int:
         import msvcrt
 
         import win32file
@@ -231,7 +231,7 @@ if sys.platform == "win32":
         rights |= win32file.GENERIC_WRITE if flags & (os.O_WRONLY | os.O_RDWR) else 0
         # As on Unix, the file can be renamed or removed while it is open.
         sharing = win32file.FILE_SHARE_DELETE
-        sharing |= 0 if is_alone else win32file.FILE_SHARE_READ | win32file.FILE_SHARE_WRITE
+        sharing |= 0 if is_exclusive else win32file.FILE_SHARE_READ | win32file.FILE_SHARE_WRITE
         creation = win32file.OPEN_ALWAYS if flags & os.O_CREAT else win32file.OPEN_EXISTING
         creation = win32file.CREATE_NEW if flags & os.O_EXCL else creation
         with _raising_os_errors(path):
@@ -364,5 +364,7 @@ def is_link(path: AnyPath) -> bool:
 
 
 def is_remote_path(name: str) -> bool:
-    """Return whether a mere look at the path may make Windows log in to another machine, or open a device."""
-    return IS_WINDOWS and bool(re.match(r"[\\/]([\\/]|\?\?)", name))
+    """Return whether a mere look at the path or its end may make Windows log in elsewhere, or open a device."""
+    if not IS_WINDOWS or "\0" in name:
+        return False
+    return bool(re.search(r"^//|\\[\\/]|/\\|[\\/]\?\?", name)) or os.path.abspath(name).startswith("\\\\.\\")

@@ -210,7 +210,8 @@ def is_git_history(path: Path) -> bool:
 
 
 def has_secret_name(path: str) -> bool:
-    return bool(re.fullmatch(_SECRET, path.rpartition("/")[2]))
+    name = path.rpartition("/")[2]
+    return bool(re.fullmatch(_SECRET, name)) or (IS_WINDOWS and name.lower() == "pgpass.conf")
 
 
 def is_tool_directory(folder: Path, *, keeps_packages: bool = False) -> bool:

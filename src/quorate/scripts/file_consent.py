@@ -84,7 +84,7 @@ def with_needs(request: RunRequest, script_name: str, needs: Sequence[Need], *, 
 
 
 def _mark_outside(needs: Sequence[Need], *, stays_here: bool) -> list[Need]:
-    here = os.getcwd()
+    here = os.path.realpath(os.getcwd())  # Windows does not resolve a mapped drive by itself
     resolve_folder = cache(os.path.realpath)
 
     def resolve(source: Path) -> str:

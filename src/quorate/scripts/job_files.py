@@ -83,14 +83,14 @@ def placed(named: Named) -> tuple[str, Path]:
     whole = os.path.abspath(text)
     here = os.getcwd()
     if is_below(whole, here):
-        return with_slashes(whole[len(here) + 1 :]), Path(text)
+        return with_slashes(whole[len(here) :].lstrip(os.sep)), Path(text)
     return os.path.basename(whole), Path(text)
 
 
 def is_below(path: str, folder: str) -> bool:
     """Return whether a normalized absolute path equals `folder` or is inside it. Always false if `folder` is "/"."""
     path, folder = (with_slashes(os.path.normcase(one)) for one in (path, folder))
-    return folder != "/" and f"{path}/".startswith(f"{folder}/")
+    return folder != "/" and f"{path}/".startswith(f"{folder.removesuffix('/')}/")
 
 
 def _find_files(files: Iterable[Named], folders: Iterable[Named], sieve: Sieve) -> Iterator[FoundFile]:
@@ -124,12 +124,12 @@ class _Walk(NamedTuple):
             inner = f"{path}/{name}" if path else name
             source = folder / name
             is_folder = os.path.isdir(source)
-            leads_on = is_link(source)
-            if inner in self.named and (leads_on or not Sieve().passes(source, self.top, is_folder=is_folder)):
+            is_linked = is_link(source)
+            if inner in self.named and (is_linked or not Sieve().passes(source, self.top, is_folder=is_folder)):
                 continue
             if not self.sieve.passes(source, self.top, is_folder=is_folder):
                 continue
-            if leads_on:
+            if is_linked:
                 _require_inside(inner, source, above)
             if is_folder:
                 _require_name(inner, "dir")

@@ -24,7 +24,7 @@ from quorate.client.drafting.shell_commands import find_inline_code
 from quorate.crypto.digests import digest
 from quorate.errors import BadTable, InvalidField, PolicyRefused
 from quorate.files.file_formatting import printable, some
-from quorate.files.operating_system import is_remote_path, normal_path, relative_path
+from quorate.files.operating_system import is_remote_path, normal_path, relative_path, with_slashes
 from quorate.model.runs.workspace import TEXT_MAX, path_problem
 from quorate.scripts.excluded_files import Sieve, is_secret
 from quorate.scripts.job_files import is_below, listed
@@ -138,7 +138,7 @@ def add_named_files(sweep: Sweep, arguments: Sequence[str], shared: Sequence[str
     @cache  # many rows may name the same reference
     def find(text: str) -> tuple[str, ...]:
         if is_remote_path(text):
-            raise InvalidField(f"{printable(text[:200])} is on another machine", fix="copy it into this directory")
+            return ()
         path = normal_path(text)
         is_named = os.path.isfile(text) or _names_directory(text)
         if not is_named or any(f"{path}/".startswith(f"{other}/") for other in shared):
@@ -188,14 +188,18 @@ def _require_sendable(text: str, path: str) -> None:
     if os.path.isabs(path) or ".." in Path(text).parts:
         fix = "run the command in a directory above the files, and name them by their paths below it"
         raise InvalidField(f"{shown} is not a relative path inside this directory", fix=fix)
+    if with_slashes(text) != text:
+        raise InvalidField(f"a job runs on Linux, and could not open {shown}", fix=f"write {printable(path)}")
     option = f"--{'dir' if os.path.isdir(path) else 'file'} {printable(path)}"
-    if not is_below(os.path.realpath(path), os.getcwd()):
+    if not is_below(os.path.realpath(path), os.path.realpath(os.getcwd())):
         raise InvalidField(
             f"{shown} leads outside this directory", fix=f"copy it here, or send it to all with {option}"
         )
     if text.startswith("-"):
         raise InvalidField(f"the program would take the file {shown} for an option", fix=f"write ./{shown}")
-    real = relative_path(os.path.realpath(path))  # a visible link may lead to a hidden file
+    real = relative_path(
+        os.path.realpath(path), os.path.realpath(os.getcwd())
+    )  # a visible link may lead to a hidden file
     if any("/." in f"/{one}" or is_secret(Path(one), Path()) for one in (path, real)):
         raise PolicyRefused(f"{shown} is hidden, or seems to hold keys", fix=f"if all runs may have it, pass {option}")
     if problem := path_problem(path):

@@ -32,7 +32,7 @@ from quorate.environments.projects.project import normalised
 from quorate.errors import BadScript, UnsentFiles
 from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import JobFolders, name_of
-from quorate.files.operating_system import is_remote_path, normal_path, relative_path, with_slashes
+from quorate.files.operating_system import IS_WINDOWS, is_remote_path, normal_path, relative_path, with_slashes
 from quorate.files.user_notes import ReaderNote, note_unsent_variables
 from quorate.model.runs.workspace import FILES_MAX
 from quorate.scripts.excluded_files import Sieve
@@ -105,6 +105,7 @@ class RunRecord:
     def require_complete(self, on_unsent: OnUnsent | None) -> None:
         """Raise UnsentFiles if the job lacked files or the network, or call `on_unsent` instead if it is given. Unless
         that is `accept_any_run`, also raise BadScript for problems with the clock, the seed or absolute paths."""
+        self._require_slashes()
         self._require_files(on_unsent)  # first, because a script may download only what it does not find
         if on_unsent and (tools := self.lacked_tools()):
             on_unsent(tools)
@@ -181,6 +182,16 @@ class RunRecord:
 
     def _list_packages(self) -> set[str]:
         return set(self._origin.packages or ()) if self._origin else set()
+
+    def _require_slashes(self) -> None:
+        """Raise BadScript if the script has listed files by a path of Windows, which matches others in the job."""
+        origin = self._origin
+        if not IS_WINDOWS or not origin or not origin.folder or origin.skips_missing:
+            return
+        for pattern in map(_relative, (*self._of("globbed"), *self._of("listed"))):
+            if "\\" in pattern and any(glob.iglob(pattern, root_dir=self._folder, recursive=True)):
+                message = f"the script listed {some([pattern])}, but a job runs on Linux, where \\ is no separator"
+                raise BadScript(message, field=origin.script, fix="write the path with /, which Windows accepts too")
 
     def _require_own_paths(self) -> None:
         """Raise BadScript if a job that runs in `/` looked for a file under the absolute path that it has here."""

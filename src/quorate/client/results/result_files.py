@@ -47,7 +47,8 @@ _AUTO_RUN_FILES = re.compile(
 _AUTO_RUN_FILES_IN_ANY_CASE = re.compile(_AUTO_RUN_FILES.pattern, re.IGNORECASE)
 _AUTO_RUN_FILES_OF_WINDOWS = re.compile(
     r"(?i)\.(pyd|pyw|dll|exe|com|bat|cmd|ps1|psm1|vb[se]|jse|ws[fh]|msc|scr|cpl|hta|pif|lnk|url|scf|(library|search)-ms"
-    r"|searchconnector-ms)$|(^|/)(desktop\.ini|autorun\.inf)$|^[^/]*\.js$"
+    r"|searchconnector-ms|appref-ms|settingcontent-ms|ms[ip]|reg|jar|chm|xll|psd1|pyz|theme)$"
+    r"|(^|/)(desktop\.ini|autorun\.inf)$|^[^/]*\.js$"
 )
 """Matches modules, libraries, programs that `cmd` prefers to those on the PATH, and files that Explorer acts on."""
 MayReplace: TypeAlias = Literal["yes", "no", "unknown"]
@@ -148,7 +149,7 @@ def _choose_path(path: str, out: Path | None, is_expected: Callable[[str], bool]
     if (name := name_of(path)).partition("/")[0] not in (".", ".."):
         return name
     above = Path(os.path.abspath("../" * name.split("/").count("..")))
-    is_near = len(above.parts) > 2 and os.path.realpath(out or ".") == os.getcwd()
+    is_near = len(above.parts) > 2 and os.path.realpath(out or ".") == os.path.realpath(os.getcwd())
     return name if is_near and is_expected(path) else path.removeprefix(".")
 
 
@@ -195,8 +196,8 @@ class _SavePlanner:
         self._root = out or Path()
         self._rules = rules
         self._names = DiskNames(self._root)
-        is_guarded = out is None or _is_worked_in(out)
-        allowed = {path for path in files if not (is_guarded and self._is_auto_run(self._names.fit(path)))}
+        self._is_guarded = out is None or _is_worked_in(out)
+        allowed = {path for path in files if not (self._is_guarded and self._is_auto_run(self._names.fit(path)))}
         for path in sorted(allowed):
             require_folders(self._root, Path(self._names.fit(path)), rules.allow_link)
         self._separated = self._names.separate(allowed)
@@ -216,6 +217,11 @@ class _SavePlanner:
         if path not in self._separated:
             return SavedFile(path, place, "withheld")
         if self._separated[path] != path:
+            # A directory for results is updated as usual, if only the disk has changed the name.
+            safe = self._separated[path]
+            is_only_one = safe == self._names.fit(path) and not self._names.is_spelled_otherwise(safe)
+            if is_only_one and not self._is_guarded and place.is_file() and right(place) == "yes":
+                return SavedFile(path, place, "beside", is_folded=True)
             return SavedFile(path, self._find_free_place(path), "beside", is_folded=True)
         if not os.path.lexists(place):
             return SavedFile(path, place, "new")

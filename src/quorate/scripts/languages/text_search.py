@@ -14,7 +14,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Literal, NamedTuple, TypeAlias
 
-from quorate.files.operating_system import normal_path, relative_path
+from quorate.files.operating_system import is_remote_path, normal_path, relative_path
 from quorate.model.runs.workspace import FILES_MAX
 from quorate.model.text_encodings import plain_bytes
 from quorate.model.units import MIB
@@ -119,7 +119,8 @@ def find_named_files(candidates: Iterable[tuple[str, Use]], bases: list[Path]) -
 
 
 def keep_relative(names: Iterable[str]) -> Iterator[str]:
-    return (name for name in names if 0 < len(name) <= NAME_CHARACTERS_MAX and name[0] not in "/~" and "\0" not in name)
+    short = (name for name in names if 0 < len(name) <= NAME_CHARACTERS_MAX and "\0" not in name)
+    return (name for name in short if name[0] not in "/~" and not is_remote_path(name))
 
 
 def _find_folders(bases: list[Path], names: list[str]) -> list[Path]:

@@ -21,7 +21,7 @@ from typing import Any, NamedTuple
 from quorate.errors import BadScript, UnsentFiles
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import OUTSIDE, JobFolders
-from quorate.files.operating_system import normal_path, relative_path
+from quorate.files.operating_system import is_remote_path, normal_path, relative_path
 from quorate.guest.calling import FUNCTION
 from quorate.guest.values import unpack
 from quorate.model.runs.workspace import FILES_MAX, PACKAGES, path_problem
@@ -84,6 +84,8 @@ class Locator(NamedTuple):
                 return None
             name = posixpath.join(base, name.replace(WORKING_FOLDER, ".", 1)) if base else name
         if re.search(r"[\0\n]|://|.[\2\3]", name) or re.match(_SYSTEM_PATH, name) or len(name) > 1024:
+            return None
+        if is_remote_path(name) or is_remote_path(use.pattern):
             return None
         names = name.split("/")
         stated = next((place for place, each in enumerate(names) if ANY in each), len(names))

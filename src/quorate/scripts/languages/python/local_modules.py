@@ -16,7 +16,7 @@ from enum import IntEnum
 from fnmatch import fnmatchcase
 from functools import cache
 from importlib.machinery import FrozenImporter
-from itertools import islice, product
+from itertools import filterfalse, islice, product
 from pathlib import Path
 from typing import NamedTuple
 
@@ -24,7 +24,7 @@ from quorate.environments.import_reach import Reach
 from quorate.environments.projects.known_packages import PACKAGE_OF
 from quorate.errors import BadScript, TooLarge
 from quorate.execute.runtimes.published import published
-from quorate.files.operating_system import normal_path
+from quorate.files.operating_system import is_remote_path, normal_path
 from quorate.files.script_source import python_source, syntax_of
 from quorate.model.runs.workspace import FILES_MAX, path_problem
 from quorate.scripts.languages.python.import_paths import ImportFolders, modules_below, package_root
@@ -260,7 +260,8 @@ class OwnModules:
             if called == "__import__" and given[1:]:
                 self._want(f"{name}.{one}" for name in wanted for one in names.values(given[-1]))
         elif called.endswith(_BY_PATH):
-            for text in names.values(given[0 if called.endswith("run_path") else min(1, len(given) - 1)]):
+            texts = names.values(given[0 if called.endswith("run_path") else min(1, len(given) - 1)])
+            for text in filterfalse(is_remote_path, texts):
                 self.add_file(Path(os.path.abspath(text)), min(place.reach, Reach.PERHAPS))
         elif called in _BY_FOLDER and (listed := file.dotted(given[0])).endswith(".__path__"):
             packages = [name for name, _ in file.imports("") if name.endswith(listed.split(".")[-2])]
@@ -283,7 +284,7 @@ class OwnModules:
 
     def _add_roots(self, texts: list[str], is_first: bool) -> None:
         for text in texts:
-            if os.path.isdir(text or "."):
+            if not is_remote_path(text) and os.path.isdir(text or "."):
                 self._add_root(Path(os.path.abspath(text)), is_first)
             else:
                 self.is_searching = True
