@@ -64,7 +64,10 @@ def listed(files: Iterable[Named], folders: Iterable[Named] = (), sieve: Sieve |
         first = by_name.setdefault(unicodedata.normalize("NFC", file.path).casefold(), file)
         if first.path != file.path:
             what = f"{first.path} and {file.path} differ only by case or by the form of an accent"
-            raise InvalidField(what, field=file.option, fix="rename one: many systems treat them as the same file")
+            fix = "rename one: many systems treat them as the same file"
+            if first.source.samefile(file.source):
+                fix = "spell its name in one way, in the script and in the command, because a job tells them apart"
+            raise InvalidField(what, field=file.option, fix=fix)
         if first is not file and not first.source.samefile(file.source):
             what = f"{first.source} and {file.source} would both be {file.path} in the job"
             raise InvalidField(what, field=file.option, fix=f"give one another name: --{file.option} NAME=PATH")
