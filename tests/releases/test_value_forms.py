@@ -12,8 +12,11 @@ from tests.releases.frozen.files import RECORD, list_releases, read_json
 from tests.support.value_types import value_types
 
 from quorate.api.description import whole_description
+from quorate.errors import BadPlan
 from quorate.execute.kinds import KINDS
+from quorate.model.job_parts.mpc_plan import STEPS_MAX, Plan, PlanInput, PlanStep
 from quorate.model.protocols import RULES
+from quorate.mpc.plans.checker import check
 from quorate.privacy.tiers import TIERS
 from quorate.verify.methods import METHODS
 
@@ -39,21 +42,36 @@ def test_no_field_was_removed_or_retyped_and_none_added_without_its_protocol(rel
     if protocol < 14:
         operation = today["PlanStep"]["fields"]["operation"]
         operation["words"] = [word for word in operation["words"] if word not in STUDY_OPERATIONS]
+    if protocol < 15:  # the next two tests show that neither can reach a ledger, or a network of that protocol
+        today["Plan"]["fields"]["steps"]["length_max"] = STEPS_MAX
+        today["ProposedColumn"]["fields"]["role"]["words"].remove("noise")
     changed = [
         name for name, was in released.items() if in_protocol(protocol, today[name]) != in_protocol(protocol, was)
     ]
     assert (len(released) > 200, changed) == (True, [])
 
 
-def test_no_transaction_holds_a_plan() -> None:
+def test_no_transaction_holds_a_plan_or_the_columns_of_a_proposal() -> None:
     """The ledger sees only a plan's digest, so a later operation cannot change what it accepts. That older networks
     and providers get no such plan is tested in tests/products/shares/world/test_range_checks.py."""
     today = whole_description(value_types())["types"]
     holders = {
         held: [name for name, described in today.items() if f'"type": "{held}"' in json.dumps(described)]
-        for held in ("PlanStep", "Plan")
+        for held in ("PlanStep", "Plan", "ProposedColumn", "ProposalSheet", "ProposalFile")
     }
-    assert holders == {"PlanStep": ["Plan"], "Plan": []}
+    of_proposals = {"ProposedColumn": ["ProposalSheet"], "ProposalSheet": ["ProposalFile"], "ProposalFile": []}
+    assert holders == {"PlanStep": ["Plan"], "Plan": [], **of_proposals}
+
+
+def test_a_plan_that_is_longer_than_releases_allow_needs_the_field_of_protocol_15() -> None:
+    def build(count: int, is_packed: bool) -> Plan:
+        steps = tuple(PlanStep("negate", (at,), ()) for at in range(count))
+        return Plan((PlanInput((1,), 0, 1),), (), steps, (count,), is_packed)
+
+    check(build(STEPS_MAX, False))
+    check(build(STEPS_MAX + 1, True))
+    with pytest.raises(BadPlan, match="too many without the packed engine"):
+        check(build(STEPS_MAX + 1, False))
 
 
 def test_the_kinds_tiers_and_methods_are_those_that_each_release_can_check() -> None:

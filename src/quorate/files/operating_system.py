@@ -14,6 +14,7 @@ import stat
 import sys
 import time
 from collections.abc import Iterator
+from pathlib import Path
 from typing import IO, Any, TypeAlias
 
 from quorate.errors import UnsupportedMachine, quote_word
@@ -137,7 +138,7 @@ def is_own(descriptor: int) -> bool:
     return os.fstat(descriptor).st_uid == os.geteuid()
 
 
-def find_exposure(descriptor: int, path: AnyPath) -> tuple[str, str, str] | None:
+def find_exposure(descriptor: int, path: Path) -> tuple[str, str, str] | None:
     """If another user owns the open file or has access to it, return a phrase that says so, the limit and the fix."""
     if sys.platform == "win32":
         if not is_own(descriptor):
@@ -314,23 +315,23 @@ def open_terminal(descriptor: int) -> Iterator[tuple[IO[bytes], IO[bytes]]]:
 
 def await_input(descriptor: int, seconds: float) -> bool:
     """Wait until a read of the descriptor would not block, and return whether that came in time."""
-    if sys.platform != "win32":
-        import select
+    if sys.platform == "win32":
+        import msvcrt
 
-        return bool(select.select([descriptor], [], [], seconds)[0])
-    import msvcrt
+        import pywintypes
+        import win32pipe
 
-    import pywintypes
-    import win32pipe
+        deadline = time.monotonic() + seconds
+        with contextlib.suppress(pywintypes.error):  # the pipe has ended, or this is a file
+            handle, is_console = msvcrt.get_osfhandle(descriptor), is_terminal(descriptor)
+            while not (msvcrt.kbhit() if is_console else win32pipe.PeekNamedPipe(handle, 0)[1]):
+                if time.monotonic() >= deadline:
+                    return False
+                time.sleep(POLL_S)
+        return True
+    import select
 
-    deadline = time.monotonic() + seconds
-    with contextlib.suppress(pywintypes.error):  # the pipe has ended, or this is a file
-        handle, is_console = msvcrt.get_osfhandle(descriptor), is_terminal(descriptor)
-        while not (msvcrt.kbhit() if is_console else win32pipe.PeekNamedPipe(handle, 0)[1]):
-            if time.monotonic() >= deadline:
-                return False
-            time.sleep(POLL_S)
-    return True
+    return bool(select.select([descriptor], [], [], seconds)[0])
 
 
 # Paths. A job runs on Linux, so the client writes local paths with forward slashes too, which Windows accepts.

@@ -162,6 +162,8 @@ def contribute(source: Any, rows: int, *requests: str, key: str = "") -> OwnNumb
         own=[range(len(pairs))],
         shapes=[(rows,)],
         sheet=SimpleNamespace(key=key, salt=SALT),
+        noise=None,
+        list_key_limits=lambda position: {at: 1 for at, (_, role) in enumerate(pairs) if role == "identifier"},
         rounded_to_integers=set(),
         is_average=False,
     )
