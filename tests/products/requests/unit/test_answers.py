@@ -309,13 +309,12 @@ def test_an_unknown_wheel_stops_a_run(scene, monkeypatch):
 
 
 def test_an_empty_answer_approves_nothing(monkeypatch):
-    terminal = SimpleNamespace(isatty=bool, ttyname=str, open=lambda *arguments: 2, close=bool, O_RDWR=0, O_NOCTTY=0)
-    terminal.write = lambda number, data: None
-    terminal.read = lambda number, size: b"\n"
-    monkeypatch.setattr(confirmation, "os", terminal)
-    monkeypatch.setattr(confirmation, "typed", [])
-    with pytest.raises(PolicyRefused, match="did not approve"):
-        running.require_approval("Run?", lambda: None, verb="run", field="yes", fix="")
+    keyboard, terminal = os.openpty()
+    monkeypatch.setattr(confirmation, "_find_terminal", lambda: terminal)
+    with open(keyboard, "wb", buffering=0) as typing, open(terminal, "rb"):
+        typing.write(b"\n")
+        with pytest.raises(PolicyRefused, match="did not approve"):
+            running.require_approval("Run?", lambda: None, verb="run", field="yes", fix="")
 
 
 def run_until_killed(step, work):
