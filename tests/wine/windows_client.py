@@ -187,6 +187,13 @@ def test_a_listing_by_a_path_of_windows_is_refused(laptop):
     assert "write the path with /" in done.stderr
 
 
+def test_a_script_that_misses_a_network_share_gives_no_result(laptop):
+    write_files({"main.py": r"import os; print(os.path.exists(r'\\.\C:\data.csv'))"})
+    done = laptop.python("-m", "quorate", "run", *SMALL, "main.py")
+    assert done.returncode
+    assert "no network shares or devices" in done.stderr
+
+
 def test_standard_input_and_output_are_bytes(laptop):
     shutil.copy(ROOT / "examples" / "guests" / "reverse.wasm", ".")
     assert laptop.quorate("run", "reverse.wasm", stdin=b"a\r\n\x1ab\n").stdout == "\nb\x1a\n\ra"

@@ -105,7 +105,7 @@ class RunRecord:
     def require_complete(self, on_unsent: OnUnsent | None) -> None:
         """Raise UnsentFiles if the job lacked files or the network, or call `on_unsent` instead if it is given. Unless
         that is `accept_any_run`, also raise BadScript for problems with the clock, the seed or absolute paths."""
-        self._require_slashes()
+        self._refuse_windows_paths()
         self._require_files(on_unsent)  # first, because a script may download only what it does not find
         if on_unsent and (tools := self.lacked_tools()):
             on_unsent(tools)
@@ -183,11 +183,16 @@ class RunRecord:
     def _list_packages(self) -> set[str]:
         return set(self._origin.packages or ()) if self._origin else set()
 
-    def _require_slashes(self) -> None:
-        """Raise BadScript if the script has listed files by a path of Windows, which matches others in the job."""
+    def _refuse_windows_paths(self) -> None:
+        """Raise BadScript if the script has used a path that leads to files on Windows, but to none in the job."""
         origin = self._origin
         if not IS_WINDOWS or not origin or not origin.folder or origin.skips_missing:
             return
+        sought = (text for kind in ("missing", "globbed", "listed") for text in self._texts.get(kind, ()))
+        if remote := sorted(filter(is_remote_path, sought)):  # these cannot be looked up, so they may exist
+            message = f"the script looked for {some(remote)}, but a job has no network shares or devices"
+            fix = f"copy the files into this directory, or {self._describe_acceptance()}"
+            raise BadScript(message, field=origin.script, fix=fix)
         for pattern in map(_relative, (*self._of("globbed"), *self._of("listed"))):
             if "\\" in pattern and any(glob.iglob(pattern, root_dir=self._folder, recursive=True)):
                 message = f"the script listed {some([pattern])}, but a job runs on Linux, where \\ is no separator"
