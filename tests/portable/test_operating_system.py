@@ -100,8 +100,7 @@ def test_a_process_lock_has_one_holder(tmp_path):
     ProcessLock(tmp_path / "lock").release()
 
 
-def test_a_locked_directory_gets_no_file(tmp_path, monkeypatch):
-    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+def test_a_locked_directory_gets_no_file(tmp_path):
     with lock_folder(tmp_path / "own"):
         assert not os.listdir(tmp_path / "own")
 

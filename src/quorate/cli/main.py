@@ -32,6 +32,7 @@ from quorate.files.operating_system import (
     exclude_working_directory_from_path,
     lacks_unix,
     refuse_on_windows,
+    write_utf8_output,
 )
 
 if TYPE_CHECKING:
@@ -52,6 +53,7 @@ def main(arguments: Sequence[str] | None = None, place: Place | None = None) -> 
     given = list(sys.argv[1:] if arguments is None else arguments)
     code = 0
     exclude_working_directory_from_path()
+    write_utf8_output()
     broken_pipe.outlive_readers()
     try:
         code = _run(given, place)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import io
 import os
 import re
 import stat
@@ -26,7 +27,7 @@ POLL_S = 0.02
 RENAME_PATIENCE_S = 2
 AnyPath: TypeAlias = str | os.PathLike[str]
 _UNIX_MODULES = ("fcntl", "resource", "pwd", "grp", "termios", "uvloop")
-_ADMINISTRATORS = ("S-1-5-18", "S-1-5-32-544", "S-1-3-4")  # the system, its administrators, and a file's owner
+_PRIVILEGED = ("S-1-5-18", "S-1-5-32-544", "S-1-3-4")  # the system, its administrators, and a file's owner
 
 
 def build_linux_error(what: str) -> UnsupportedMachine:
@@ -52,21 +53,11 @@ def lacks_unix(error: BaseException) -> bool:
     return IS_WINDOWS and isinstance(error, ImportError) and error.name in _UNIX_MODULES
 
 
-def locate_cache() -> str:
-    return _locate_own_folder("XDG_CACHE_HOME", "~/.cache", "cache")
+def locate_windows_folder(name: str) -> str:
+    """Return a directory of Quorate outside the roaming profile, so that keys stay on this machine."""
+    import platformdirs
 
-
-def locate_data() -> str:
-    return _locate_own_folder("XDG_DATA_HOME", "~/.local/share", "home")
-
-
-def _locate_own_folder(variable: str, default: str, name_on_windows: str) -> str:
-    if IS_WINDOWS and not os.environ.get(variable):
-        import platformdirs
-
-        # This directory is not part of a roaming profile, so keys stay on this machine.
-        return os.path.join(platformdirs.user_data_dir("quorate", appauthor=False), name_on_windows)
-    return os.path.join(os.environ.get(variable) or os.path.expanduser(default), "quorate")
+    return os.path.join(platformdirs.user_data_dir("quorate", appauthor=False), name)
 
 
 # Private files and locks
@@ -108,7 +99,7 @@ def open_locked_folder(folder: AnyPath) -> int:
     if sys.platform == "win32":  # nobody could list a directory that is not shared, so a file stands in for it
         import hashlib
 
-        os.makedirs(locks := os.path.join(locate_cache(), "locks"), exist_ok=True)
+        os.makedirs(locks := locate_windows_folder("locks"), exist_ok=True)
         name = hashlib.sha256(os.fsencode(os.path.normcase(real))).hexdigest()
         return open_locked(os.path.join(locks, name), os.O_RDWR | os.O_CREAT, waits=True)
     return open_locked(real, os.O_RDONLY, waits=True)
@@ -134,7 +125,7 @@ def set_mode(descriptor: int, mode: int) -> None:
 def is_own(descriptor: int) -> bool:
     """Return whether the open file belongs to this user. On Windows, an elevated user's files are administrators'."""
     if sys.platform == "win32":
-        return _read_access(descriptor)[0] in (_find_user(), *_ADMINISTRATORS)
+        return _read_access(descriptor)[0] in (_find_user(), *_PRIVILEGED)
     return os.fstat(descriptor).st_uid == os.geteuid()
 
 
@@ -143,7 +134,7 @@ def find_exposure(descriptor: int, path: Path) -> tuple[str, str, str] | None:
     if sys.platform == "win32":
         if not is_own(descriptor):
             return "belongs to another user", "", f'run takeown /f "{path}"'
-        if _read_access(descriptor)[1].issubset((_find_user(), *_ADMINISTRATORS)):
+        if _read_access(descriptor)[1].issubset((_find_user(), *_PRIVILEGED)):
             return None
         commands = f'icacls "{path}" /reset, and then icacls "{path}" /inheritance:r /grant:r "*{_find_user()}:F"'
         return "is accessible to other users", "", f"keep it on an NTFS disk, and run {commands}"
@@ -228,6 +219,8 @@ if sys.platform == "win32":
 
         import win32file
 
+        if is_link(path):
+            raise OSError(errno.ELOOP, "It is a link", os.fspath(path))
         rights = 0 if flags & os.O_WRONLY else win32file.GENERIC_READ
         rights |= win32file.GENERIC_WRITE if flags & (os.O_WRONLY | os.O_RDWR) else 0
         # As on Unix, the file can be renamed or removed while it is open.
@@ -236,18 +229,7 @@ if sys.platform == "win32":
         creation = win32file.OPEN_ALWAYS if flags & os.O_CREAT else win32file.OPEN_EXISTING
         creation = win32file.CREATE_NEW if flags & os.O_EXCL else creation
         with _raising_os_errors(path):
-            handle = win32file.CreateFileW(
-                os.fspath(path),
-                rights,
-                sharing,
-                _build_private_access(),
-                creation,
-                win32file.FILE_FLAG_OPEN_REPARSE_POINT if is_link(path) else 0,  # a cloud's files are such points too
-                None,
-            )
-        if is_link(path):
-            handle.Close()
-            raise OSError(errno.ELOOP, "It is a link", os.fspath(path))
+            handle = win32file.CreateFileW(os.fspath(path), rights, sharing, _build_private_access(), creation, 0, None)
         return msvcrt.open_osfhandle(handle.Detach(), flags & os.O_APPEND | os.O_NOINHERIT)
 
 
@@ -282,6 +264,13 @@ def limit_own_memory(size_bytes: int) -> None:
     allowed = resource.getrlimit(resource.RLIMIT_DATA)[0]
     limit = size_bytes if allowed == resource.RLIM_INFINITY else min(allowed, size_bytes)
     resource.setrlimit(resource.RLIMIT_DATA, (limit, limit))
+
+
+def write_utf8_output() -> None:
+    """Make the standard streams write UTF-8 and plain line feeds. A file or pipe of Windows would get a code page."""
+    for stream in (sys.stdout, sys.stderr):
+        if IS_WINDOWS and isinstance(stream, io.TextIOWrapper):
+            stream.reconfigure(encoding="utf-8", errors=stream.errors, newline="\n")
 
 
 def is_terminal(descriptor: int) -> bool:

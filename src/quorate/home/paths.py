@@ -19,10 +19,10 @@ FORMAT, FORMAT_FILE = 3, "format"
 
 def default_home_path() -> str:
     """Return the home directory that commands use without `--home` and QUORATE_HOME."""
-    if os.name == "nt":  # the import would delay every command on the other systems
-        from quorate.files.operating_system import locate_data
+    if os.name == "nt" and not os.environ.get("XDG_DATA_HOME"):
+        from quorate.files.operating_system import locate_windows_folder  # too slow for the top of this module
 
-        return locate_data()
+        return locate_windows_folder("home")
     return os.path.join(os.environ.get("XDG_DATA_HOME") or os.path.expanduser("~/.local/share"), "quorate")
 
 

@@ -47,9 +47,6 @@ class _Pipe(io.FileIO):
 
 def outlive_readers() -> None:
     """Wrap standard output and standard error so that writes to a closed pipe are dropped instead of failing."""
-    for stream in (sys.stdout, sys.stderr):
-        if IS_WINDOWS and isinstance(stream, io.TextIOWrapper):  # a file or a pipe would get a code page, and CRLF
-            stream.reconfigure(encoding="utf-8", errors=stream.errors, newline="\n")
     sys.stdout = _wrap_pipe(sys.stdout)
     sys.stderr = _wrap_pipe(sys.stderr)
 

@@ -191,15 +191,14 @@ def _require_sendable(text: str, path: str) -> None:
     if with_slashes(text) != text:
         raise InvalidField(f"a job runs on Linux, and could not open {shown}", fix=f"write {printable(path)}")
     option = f"--{'dir' if os.path.isdir(path) else 'file'} {printable(path)}"
-    if not is_below(os.path.realpath(path), os.path.realpath(os.getcwd())):
+    target, here = os.path.realpath(path), os.path.realpath(os.getcwd())
+    if not is_below(target, here):
         raise InvalidField(
             f"{shown} leads outside this directory", fix=f"copy it here, or send it to all with {option}"
         )
     if text.startswith("-"):
         raise InvalidField(f"the program would take the file {shown} for an option", fix=f"write ./{shown}")
-    real = relative_path(
-        os.path.realpath(path), os.path.realpath(os.getcwd())
-    )  # a visible link may lead to a hidden file
+    real = relative_path(target, here)  # a visible link may lead to a hidden file
     if any("/." in f"/{one}" or is_secret(Path(one), Path()) for one in (path, real)):
         raise PolicyRefused(f"{shown} is hidden, or seems to hold keys", fix=f"if all runs may have it, pass {option}")
     if problem := path_problem(path):
