@@ -146,7 +146,11 @@ def test_the_portable_tests_pass(laptop):
 
 
 def test_doctor_checks_the_keys_and_the_node(laptop):
-    assert laptop.answer("doctor")["parts"]["team"]["state"] == "real"
+    found = laptop.answer("doctor", "--all")
+    assert found["parts"]["team"]["state"] == "real"
+    assert found["features"]
+    laptop.quorate("doctor", "--bundle", "report.json")
+    assert "its node responds" in Path("report.json").read_text()
     key = laptop.home / "client" / "identity.key"
     mode = key.stat().st_mode
     assert not mode & 0o007  # Wine derives the mode from the access list, and back

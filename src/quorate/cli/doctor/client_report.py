@@ -46,7 +46,7 @@ def _check_node(home: Path) -> Finding:
         foreground.with_client(ask)
     except errors.QuorateError as error:
         return Finding("team", "absent", error.message, error)
-    return Finding("team", "real", "its node responds, and accepts your keys, which only you can read")
+    return Finding("team", "real", "its node responds, and accepts your keys, which are private")
 
 
 def examine_client(home: Path) -> list[Finding]:
@@ -67,12 +67,12 @@ def describe_findings(findings: list[Finding]) -> dict[str, Any]:
     }
 
 
-def report_client(home: Path, *, as_json: bool) -> int:
+def report_client(home: Path, features: list[dict[str, Any]], *, as_json: bool) -> int:
     """Print the findings. Raise the error that a job would meet, or with `as_json` return its exit code."""
     findings = examine_client(home)
     error = next((one.error for one in findings if one.error), None)
     if as_json:
-        render.say_json(describe_findings(findings))
+        render.say_json(describe_findings(findings) | {"features": features})
         return exit_code(error) if error else 0
     render.say_table(("part", "state", "detail"), [one[:3] for one in findings])
     if error:

@@ -105,7 +105,7 @@ def doctor(
     if bundle is not None:
         return _write_bundle(bundle, output)
     if IS_WINDOWS:
-        code = report_client(home_folder(), as_json=output.json)
+        code = report_client(home_folder(), _list_features(), as_json=output.json)
         if every and not output.json:
             _print_features(_list_features(), everything=True)
         return code
