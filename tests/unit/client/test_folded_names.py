@@ -183,3 +183,10 @@ def test_a_command_names_the_new_place(disk: None, tmp_path: Path) -> None:
     assert "new file Fit.csv; saved fit.csv as fit.1.csv" in done.stderr
     assert json.loads(again.stdout)["files"][1] == {"path": "fit.csv", "place": "fit.1.csv", "how": "beside"}
     assert [Path(name).read_text() for name in ("Fit.csv", "fit.1.csv")] == ["Fit.csv\n", "fit.csv\n"]
+
+
+@on_exfat
+@pytest.mark.slow
+def test_a_name_that_the_disk_forbids_is_replaced_under_linux_too(disk: None) -> None:
+    saved = save_files({"t 12:30?.csv": b"1", "a\\b/c.txt": b"2"})
+    assert {str(file.place): file.place.read_bytes() for file in saved} == {"t 12_30_.csv": b"1", "a_b/c.txt": b"2"}
