@@ -149,8 +149,6 @@ def test_doctor_checks_the_keys_and_the_node(laptop):
     found = laptop.answer("doctor", "--all")
     assert found["parts"]["team"]["state"] == "real"
     assert found["features"]
-    laptop.quorate("doctor", "--bundle", "report.json")
-    assert "its node responds" in Path("report.json").read_text()
     key = laptop.home / "client" / "identity.key"
     mode = key.stat().st_mode
     assert not mode & 0o007  # Wine derives the mode from the access list, and back
@@ -302,6 +300,7 @@ def test_the_dashboard_serves_its_page(laptop):
     [
         "localnet up",
         "node start",
+        "doctor --bundle report.json",
         "rerun study.zip",
         "run --here main.py",
         "run main.py --bundle study.zip",

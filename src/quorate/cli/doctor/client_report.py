@@ -49,7 +49,7 @@ def _check_node(home: Path) -> Finding:
     return Finding("team", "real", "its node responds, and accepts your keys, which are private")
 
 
-def examine_client(home: Path) -> list[Finding]:
+def _examine_client(home: Path) -> list[Finding]:
     return [
         Finding("system", "untested", f"{platform.system()} {platform.release()}; tested only under Wine"),
         Finding("Python", "real", platform.python_version()),
@@ -60,19 +60,13 @@ def examine_client(home: Path) -> list[Finding]:
     ]
 
 
-def describe_findings(findings: list[Finding]) -> dict[str, Any]:
-    return {
-        "can_execute": False,
-        "parts": {one.part: {"state": one.state, "detail": one.detail} for one in findings},
-    }
-
-
 def report_client(home: Path, features: list[dict[str, Any]], *, as_json: bool) -> int:
     """Print the findings. Raise the error that a job would meet, or with `as_json` return its exit code."""
-    findings = examine_client(home)
+    findings = _examine_client(home)
     error = next((one.error for one in findings if one.error), None)
     if as_json:
-        render.say_json(describe_findings(findings) | {"features": features})
+        parts = {one.part: {"state": one.state, "detail": one.detail} for one in findings}
+        render.say_json({"can_execute": False, "parts": parts, "features": features})
         return exit_code(error) if error else 0
     render.say_table(("part", "state", "detail"), [one[:3] for one in findings])
     if error:

@@ -18,7 +18,7 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.api.error_codes import INVALID, UNAUTHENTICATED, exit_code
-from quorate.cli.doctor.client_report import describe_findings, examine_client, report_client
+from quorate.cli.doctor.client_report import report_client
 from quorate.cli.doctor.installed_files import NO_FILES, FilesOptions, check_files
 from quorate.cli.jobs.explain_output import print_tiers
 from quorate.cli.machines.localnet import describe_exits, plain_process
@@ -27,7 +27,7 @@ from quorate.cli.options.help_pages import epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.cli.terminal.output_files import write_whole
 from quorate.execute.engine import FULL
-from quorate.files.operating_system import IS_WINDOWS
+from quorate.files.operating_system import IS_WINDOWS, refuse_on_windows
 from quorate.home.config import SOCKET_PATH_BYTES_MAX, NodeConfig, home_folder, load_config
 from quorate.home.paths import API_SOCKET, is_of_tenant, start_command
 from quorate.model.offer import SIM_ENCLAVE
@@ -103,6 +103,7 @@ def doctor(
             )
         return check_files(files, output)
     if bundle is not None:
+        refuse_on_windows("a support report")
         return _write_bundle(bundle, output)
     if IS_WINDOWS:
         code = report_client(home_folder(), _list_features(), as_json=output.json)
@@ -132,7 +133,7 @@ def _write_bundle(file: Path, output: OutputOptions) -> int:
         raise errors.InvalidField(
             f"{file} {why}", field="bundle", fix="pass --bundle a new file in an existing directory"
         )
-    data = bundle_of(home_folder(), describe_findings(examine_client(home_folder())) if IS_WINDOWS else examine())
+    data = bundle_of(home_folder(), examine())
     write_whole(file, data, secret=True, field="bundle")
     if output.json:
         render.say_json({"file": str(file), "size_bytes": len(data)})

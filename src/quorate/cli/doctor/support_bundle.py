@@ -23,7 +23,6 @@ from quorate.api.endpoints import operations
 from quorate.cli.terminal import foreground
 from quorate.client.transport.api_client import ApiClient
 from quorate.errors import QuorateError
-from quorate.files.operating_system import open_private
 from quorate.home.config import BUCKET_KEY, load_config
 from quorate.home.processes import SUPERVISOR_LOG
 
@@ -95,7 +94,7 @@ async def _collect_process_data(folder: Path) -> dict[str, Any]:
 def _read_tail(path: Path) -> list[str]:
     """Return the last whole lines of a file, or [] on error. Do not follow a symlink, which might lead to a key."""
     try:
-        with os.fdopen(open_private(path, os.O_RDONLY), "rb") as file:
+        with os.fdopen(os.open(path, os.O_RDONLY | os.O_NOFOLLOW), "rb") as file:
             start = file.seek(max(0, file.seek(0, os.SEEK_END) - LOG_BYTES))
             return file.read(LOG_BYTES).decode(errors="replace").splitlines()[bool(start) :]
     except OSError:
