@@ -97,6 +97,25 @@ class PinChecks:
             )
         return same or runtimes
 
+    def warn_of_installed(self, runtimes: list[PublishedRuntime], note: Callable[[str], None]) -> None:
+        """Name the packages whose versions differ from those of the activated environment, which are no pins."""
+        versions = sorted({pair for runtime in runtimes for pair in self._list_versions(runtime).items()})
+        if not versions:
+            return
+        from quorate.environments.projects.activated_environment import find_activated_environment  # slow to import
+
+        if (environment := find_activated_environment()) is None:
+            return
+        installed = {name: one.version for name, one in environment.distributions.items()}
+        others = [(name, ours) for name, ours in versions if installed.get(name, ours) != ours]
+        if listed := some([f"{name} {ours} (not {installed[name]})" for name, ours in others]):
+            text = f'unlike your environment "{environment.name}", the job has {listed}'
+            note(ImportantNote(f"{text}; to keep your versions, use --runtime native"))
+
+    def _list_versions(self, runtime: PublishedRuntime) -> dict[str, str]:
+        versions = {name: runtime.packages[name] for name in sorted(self._imported & runtime.packages.keys())}
+        return versions | {name: package.version for name, package in self._packages.items()}
+
     def _find_other_pythons(self, runtime: PublishedRuntime) -> Iterator[str]:
         requests = self._files.python_requests
         for request in requests:
@@ -119,8 +138,7 @@ class PinChecks:
             yield f"the project requires {some(lacking, 3)}, which the job would lack in WebAssembly"
 
     def _find_other_versions(self, project: Project, runtime: PublishedRuntime) -> Iterator[str]:
-        versions = {name: runtime.packages[name] for name in sorted(self._imported & runtime.packages.keys())}
-        versions |= {name: package.version for name, package in self._packages.items()}
+        versions = self._list_versions(runtime)
         for path, reason in project.lost_bounds[:1] if versions else ():
             yield f"{path.name} may limit versions, but cannot be read in full: {reason}"
         for name, version in versions.items():

@@ -13,6 +13,7 @@ from quorate.client.results.array_elements import Element
 from quorate.environments.projects.local_pythons import activated_python
 from quorate.errors import UnreadableFile, UnsentFiles
 from quorate.execute.native import host_requirements
+from quorate.execute.runtimes.published import published
 from quorate.files.user_notes import ImportantNote
 from quorate.model.runs.workspace import RunFile
 from quorate.scripts.languages.shell.commands import programs_named_in
@@ -43,6 +44,16 @@ def test_the_activated_python_prefers_native_and_webassembly_says_that_it_differ
     assert lanes.prefers_native
     (line,) = [line for line in lanes.webassembly.pack().notes if isinstance(line, ImportantNote)]
     assert "not on 3.10 as the environment old" in line
+
+
+@pytest.mark.parametrize("is_same", [False, True])
+def test_webassembly_names_a_package_whose_installed_version_it_lacks(is_same):
+    ours = published()[-1].packages["numpy"]
+    version = ours if is_same else "1.21.0"
+    record = f"old/lib/python3.10/site-packages/numpy-{version}.dist-info"
+    write({f"{record}/METADATA": f"Name: numpy\nVersion: {version}\n", f"{record}/RECORD": "", "b.py": "import numpy"})
+    notes = [line for line in draft_of().lanes.webassembly.pack().notes if "unlike your environment" in line]
+    assert [f"numpy {ours} (not 1.21.0)" in line for line in notes] == ([] if is_same else [True])
 
 
 def test_the_environment_of_quorate_itself_changes_nothing(monkeypatch):

@@ -184,6 +184,8 @@ def packed_for(read: ReadScript, runtime: str, note: Callable[[str], None]) -> P
     read.report([*missing, *sources.problems], note)
     checks = _pin_checks(read, project, chosen, required)
     best = checks.fitting(best, importer.versions.nearest, note, is_named=bool(runtime))
+    if not (runtime or importer.has_block or script.function):
+        checks.warn_of_installed(best, note)
     for line in describe_unread([project], project.python_paths, None if runtime else JobLanguages()):
         note(ImportantNote(line))
     files = sources.files | {PACKAGES + path: content for path, content in packages.items()}
