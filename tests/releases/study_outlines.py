@@ -24,6 +24,7 @@ from quorate.products.shares.client.studies.expansion import expand
 from quorate.products.shares.client.studies.operations import OwnedColumn
 
 SPECIMEN = "studies/outlines.json"
+BUDGET_SPECIMEN = "studies/budget.tar.xz"
 COLUMNS = {"age": (18, 90), "days": (1, 400), "died": (0, 1), "visits": (0, 6), "share": (0, 1), "pay": (1, 10**9)}
 PATIENTS = qs.expect(40, COLUMNS | {"ward": ["a", "b", "c"], "person": str}, places={"share": 2}, missing=["age"])
 NUMBERS = qs.expect(40, COLUMNS, key="person")

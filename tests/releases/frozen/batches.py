@@ -1,8 +1,9 @@
-"""Continues the batch, the detached map and the chain that `makers/batches.py` has left unfinished."""
+"""Continues the batches, the detached map and the chain that `makers/batches.py` has left unfinished."""
 
 from __future__ import annotations
 
 import contextlib
+import csv
 import json
 import os
 import sqlite3
@@ -35,7 +36,7 @@ def require_batches_go_on(commands: Commands, said: dict[str, Any]) -> None:
         until(lambda batch=batch: commands.ask(HOME, f"status {batch}")["state"] != "running", END_WAIT_S, 1)
         progress = commands.ask(HOME, f"status {batch}")
         assert (progress["state"], progress["done"]) == ("ended", progress["runs"]), progress
-    for kind in ("each", "map"):
+    for kind in sorted(ids.keys() & {"each", "map", "rows"}):
         jobs = {run["file"]: run["job"] for run in commands.ask(HOME, f"list {ids[kind]}")["runs"]}
         assert said["jobs"][kind].items() <= jobs.items(), "a run was paid for twice"
     if "remark" in said:  # since release 0.7.1
@@ -43,6 +44,9 @@ def require_batches_go_on(commands: Commands, said: dict[str, Any]) -> None:
 
     for number in range(COUNT):
         assert f"words/{number}.txt" in (files / f"echoed/elements/{number}/printed-output.txt").read_text()
+
+    if "rows" in ids:  # since release 0.8.0
+        require_sweeps_done(commands, ids)
 
     environment = os.environ | {"QUORATE_HOME": str(commands.folder / HOME)}
     command = [sys.executable, "cubes.py", ids["map"]]
@@ -55,3 +59,14 @@ def require_batches_go_on(commands: Commands, said: dict[str, Any]) -> None:
     report = commands.ask(HOME, "verify chain.json")
     assert (report["outcome"], len(report["jobs"])) == ("valid", SEGMENTS)
     assert set(said["jobs"]["chain"].values()) <= set(report["jobs"]), "a segment was paid for twice"
+
+
+def require_sweeps_done(commands: Commands, ids: dict[str, str]) -> None:
+    files = commands.folder / "files"
+    rows = list(csv.DictReader((files / "tabled/elements.csv").read_text(encoding="utf-8-sig").splitlines()))
+    assert [row["word"] for row in rows] == [f"row {number}" for number in range(COUNT)]
+    for row in rows:
+        assert f"{row['word']}\0" in (files / "tabled" / row["directory"] / "printed-output.txt").read_text()
+    for seed in range(1, COUNT + 1):
+        assert f"seed{seed}\0" in (files / f"seeded/elements/{seed}/printed-output.txt").read_text()
+    assert commands.ask(HOME, f"status {ids['confirmed']}")["confirmation"]["provisional"] is False

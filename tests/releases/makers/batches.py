@@ -1,4 +1,4 @@
-"""A part of the maker `local`: a batch, a detached map and a chain, each left as by a restart of the user's machine.
+"""A part of the maker `local`: batches, a detached map and a chain, each left as by a restart of the user's machine.
 
 They have a home of their own, because any `quorate list` in that home continues them.
 """
@@ -49,6 +49,7 @@ ECHO = """(module
     (drop (call $write (i32.const 1) (i32.const 0) (i32.const 1) (i32.const 8)))))
 """
 WORDS = {f"words/{number}.txt": f"word {number}" for number in range(COUNT)}
+ROWS = "number,word\n" + "".join(f"{number},row {number}\n" for number in range(COUNT))
 
 
 def interrupt(name: str) -> dict[str, str]:
@@ -65,7 +66,8 @@ def interrupt(name: str) -> dict[str, str]:
         assert unfinished, "the batch has ended before it could be interrupted"
         for job in {run.job for run in unfinished if run.job}:
             attempt(HOME, f"status {job} --watch")
-        if not progress.chain:  # so that later code must draft a job, even if the feeder has submitted all runs
+        if not (progress.chain or progress.confirmation):
+            # So later code must draft a job, even if the feeder has submitted all runs.
             batch.record_key([unfinished[-1].place], "", 0)
     (batch.folder / CANCEL_FILE).unlink()
     (batch.folder / ENVIRONMENT_FILE).unlink()  # it names paths of this machine
@@ -74,7 +76,7 @@ def interrupt(name: str) -> dict[str, str]:
 
 def leave_unfinished_batches() -> dict[str, Any]:
     """Return the ids of the batches and their jobs so far. Also keep the receipt of a finished chain."""
-    write_files({"cubes.py": MAP, "steps.py": CHAIN, "echo.wat": ECHO, **WORDS})
+    write_files({"cubes.py": MAP, "steps.py": CHAIN, "echo.wat": ECHO, "rows.csv": ROWS, **WORDS})
     quorate("local", "tenant add lab")
     quorate(HOME, f"tenant join {ask('local', 'tenant invite lab --role submitter')['invitation']}")
     submit_chain = "submit --checkpoint-exit-code 85 --runtime python-small steps.py"
@@ -85,6 +87,8 @@ def leave_unfinished_batches() -> dict[str, Any]:
     starts = {
         "chain": lambda: quorate(HOME, f"{submit_chain} {SEGMENTS}"),
         "each": lambda: quorate(HOME, "submit --each 'words/*.txt' --out echoed echo.wat {}"),
+        "rows": lambda: quorate(HOME, "submit --each-row rows.csv --out tabled echo.wat {number} {word}"),
+        "confirmed": lambda: quorate(HOME, f"submit --seeds 1-{COUNT} --proof confirm --out seeded echo.wat seed{{}}"),
         "map": lambda: subprocess.check_output([sys.executable, "cubes.py"], text=True).strip(),
     }
     jobs = {}

@@ -57,6 +57,10 @@ FILES = {
     "steps/CITATION.cff": "cff-version: 1.2.0\ntitle: Fares\nauthors:\n  - name: The fare office\n",
     "array/draw.py": "import random\nprint(random.random())\n",
     "array/total.py": "import glob\nprint(sum(float(open(path).read()) for path in glob.glob('elements/*/*.txt')))\n",
+    "rows/scale.py": "import random, sys\nprint(open(sys.argv[1]).read(), float(sys.argv[2]) * random.random())\n",
+    "rows/samples.csv": "sample,factor\nnorth,2\nsouth,0.5\n",
+    "rows/north.txt": "gull",
+    "rows/south.txt": "tern",
     "r-source/eggs.R": "cat(roost::eggs(), fill = TRUE)\n",
     "build/Makefile": "sorted.txt: words.txt order.sh\n\tbash order.sh words.txt > sorted.txt\n",
     "build/order.sh": 'set -e\nsort "$1"\necho "$RANDOM $(date -r "$1")"\n',
@@ -81,6 +85,7 @@ def make_signed() -> None:
         ("build", "make", "make --file words.txt --file order.sh"),
         ("steps", "steps", "draw.py --then report.sh"),
         ("array", "array", "--seeds 1-3 draw.py --then total.py"),
+        ("rows", "rows", "--each-row samples.csv scale.py --arg {sample}.txt --arg {factor}"),
         ("r-source", "r-source", "eggs.R"),
         ("latex", "latex", "paper.tex"),
     ):

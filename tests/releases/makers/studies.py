@@ -1,12 +1,24 @@
-"""Records the outlines of studies with the digests of their plans, and the receipt of a study that joins two tables."""
+"""Records the outlines of studies with their plans' digests, the receipts of two studies, and an owner's budget."""
 
 from __future__ import annotations
 
 import subprocess
 import sys
 
-from tests.releases.makers.workplace import ask, attempt, keep_receipt, quorate, settled, write_files, write_json
-from tests.releases.study_outlines import SPECIMEN, propose_all, record_study
+from tests.releases.makers.workplace import (
+    WORK,
+    ask,
+    attempt,
+    keep_receipt,
+    quorate,
+    settled,
+    write_archive,
+    write_files,
+    write_json,
+)
+from tests.releases.study_outlines import BUDGET_SPECIMEN, SPECIMEN, propose_all, record_study
+
+from quorate.client.keys.keyring import pseudonym_folder
 
 STUDY = """import quorate.shares as qs
 
@@ -26,18 +38,18 @@ FILES = {
 }
 
 
-def run_study() -> None:
+def run_study(name: str, proposing: str = "", joining: str = "") -> None:
     """Each study checks ranges, and a join sorts, so the plan has `check_range`, `rank` and `permute`."""
-    quorate("owners", "key new hospital")
-    quorate("owners", "shares propose linked.py --with hospital")
-    join = ["shares", "join", "linked.proposal", "stays.csv", "--as", "hospital", "--yes"]
+    before = settled("owners")
+    quorate("owners", f"shares propose linked.py --with hospital --out {name}.proposal {proposing}")
+    join = f"shares join {name}.proposal stays.csv --as hospital --yes {joining}".split()
     with subprocess.Popen([sys.executable, "-m", "quorate", *join]) as hospital:
         try:
-            ask("owners", "shares gather linked.proposal people.csv")
+            ask("owners", f"shares gather {name}.proposal people.csv")
         finally:
             hospital.terminate()
-    (job,) = settled("owners")
-    keep_receipt("owners", f"receipt {job}", "study.json")
+    (job,) = set(settled("owners")) - set(before)
+    keep_receipt("owners", f"receipt {job}", f"{name}.json")
 
 
 def make() -> None:
@@ -45,6 +57,9 @@ def make() -> None:
     write_files(FILES)
     try:
         quorate("owners", "localnet up --operators acme,north,uni --door 127.0.0.1:0")
-        run_study()
+        quorate("owners", "key new hospital")
+        run_study("study")
+        run_study("noisy_study", "--epsilon 2", "--protect stays --table-budget 3")
+        write_archive(BUDGET_SPECIMEN, WORK / "owners" / pseudonym_folder("hospital"), "proposals")
     finally:
         attempt("owners", "node stop")
