@@ -15,6 +15,9 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+
+pytest.importorskip("snakemake", reason="the plugin needs the extra [snakemake]")
+
 from tests.e2e.clients.test_snakemake import Workflow, flow, image  # noqa: F401
 from tests.support.commands import quorate
 from tests.support.networks import false_files_provider
