@@ -29,6 +29,7 @@ from tests.support.repository import ROOT
 pytestmark = pytest.mark.slow
 
 HUNG_S = 900
+CERTIFICATE_VARIABLES = {"SSL_CERT_FILE", "PIP_CERT", "REQUESTS_CA_BUNDLE"}
 DRIVE = PREFIX / "drive_c"
 SMALL = ("--runtime", "python-small")
 LISTS_ITS_FILES = """
@@ -57,6 +58,8 @@ class Laptop:
         self.home = self.profile / "quorate"
         inherited = {name: value for name, value in os.environ.items() if not name.startswith(("QUORATE_", "XDG_"))}
         own = {"XDG_DATA_HOME": spell(self.profile), "XDG_CACHE_HOME": spell(top / "cache")}
+        # On drive C, a path of Linux names no file, and jobs would fall back to WebAssembly for want of an index.
+        own |= {name: f"Z:{inherited[name]}" for name in inherited.keys() & CERTIFICATE_VARIABLES}
         self.variables = inherited | VARIABLES | own
 
     def start(self, *arguments, folder=None):

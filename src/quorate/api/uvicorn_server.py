@@ -29,13 +29,13 @@ from quorate.api.error_responses import raw_error_response
 from quorate.errors import MalformedBytes, QuorateError, TooFast, TooSlow
 from quorate.files.operating_system import IS_WINDOWS
 from quorate.model.units import KIB
+from quorate.sockets.unsent_bytes import limit_unsent_bytes
 
 CLOSE_S = 1
 KEEP_ALIVE_S = 75
 HEAD_BYTES_MAX = 16 * KIB
 _INTERNET = (socket.AF_INET, socket.AF_INET6)
 _SELECTED_SOCKETS_MAX = 512  # of `select` on Windows
-_TCP_NOTSENT_LOWAT = getattr(socket, "TCP_NOTSENT_LOWAT", 25)  # conda's Python lacks this constant
 STEP_BYTES = 64 * KIB
 ACCEPTS_AT_ONCE = 32
 FILES_PER_CONNECTION = 4
@@ -219,8 +219,7 @@ class _Connections:
         if plain.family in _INTERNET:
             plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             # Otherwise the kernel buffers megabytes for a slow reader, which hides how slowly it reads.
-            if not IS_WINDOWS:
-                plain.setsockopt(socket.IPPROTO_TCP, _TCP_NOTSENT_LOWAT, STEP_BYTES)
+            limit_unsent_bytes(plain, STEP_BYTES)
         connection = _Connection(self, address, plain)
         self._all[connection] = self._by_address.setdefault(address, {})[connection] = None
 

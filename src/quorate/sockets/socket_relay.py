@@ -7,11 +7,11 @@ import contextlib
 import socket
 import threading
 from functools import cache
+from quorate.sockets.unsent_bytes import limit_unsent_bytes
 
 BUFFER_BYTES = 65_536
 IDLE_S = 60.0
 """Both ends of a live link send a keep-alive every few seconds."""
-_TCP_NOTSENT_LOWAT = getattr(socket, "TCP_NOTSENT_LOWAT", 25)  # the Python of conda lacks the name
 
 
 async def relay(first: socket.socket, second: socket.socket, idle_s: float = IDLE_S) -> None:
@@ -43,7 +43,7 @@ async def _copy(source: socket.socket, sink: socket.socket, idle_s: float) -> No
     with contextlib.suppress(OSError):
         sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         # A backlog must stay in Zenoh's queues, where messages overtake blobs.
-        sink.setsockopt(socket.IPPROTO_TCP, _TCP_NOTSENT_LOWAT, BUFFER_BYTES)
+        limit_unsent_bytes(sink, BUFFER_BYTES)
         while True:
             async with asyncio.timeout(idle_s):
                 if not (data := await loop.sock_recv(source, BUFFER_BYTES)):

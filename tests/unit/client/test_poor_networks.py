@@ -22,6 +22,7 @@ from quorate.client.transport.repetition import HARMLESS_POSTS, RECOGNIZED_POSTS
 from quorate.errors import NoNetwork, QuorateError, WorldError, WrongNetwork
 from quorate.model.units import KIB, MIB
 from quorate.model.users.access import DoorAddress
+from quorate.sockets import unsent_bytes
 
 Behaviour = Callable[[asyncio.StreamReader, asyncio.StreamWriter, int], Awaitable[None]]
 """What the node does after the headers of a request, which declare a body of this size."""
@@ -379,7 +380,7 @@ async def test_a_system_without_unix_sockets_or_the_socket_option_connects_over_
 ) -> None:
     monkeypatch.delattr(socket, "AF_UNIX", raising=False)
     monkeypatch.delattr(asyncio, "open_unix_connection", raising=False)
-    monkeypatch.setattr(connection, "_TCP_NOTSENT_LOWAT", None)
+    monkeypatch.setattr(unsent_bytes, "_TCP_NOTSENT_LOWAT", None)
     assert await api.send("PUT", "/x", bytes(MIB)) == b"good"
     with pytest.raises(NoNetwork, match="no node responds"):
         await ApiClient(Path("node", "door.sock")).send("GET", "/x")

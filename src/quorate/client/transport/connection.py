@@ -22,6 +22,7 @@ from quorate.model.nodes.addresses import NodeAddress
 from quorate.model.units import KIB, MIB
 from quorate.model.users.access import DoorAddress
 from quorate.sockets.https_proxy import Proxy, connect, connect_either, find_proxy
+from quorate.sockets.unsent_bytes import limit_unsent_bytes
 
 CONNECT_S = 5.0
 HANDSHAKE_S = 10.0  # as long as the node waits for it
@@ -36,8 +37,6 @@ BUFFERED_BYTES_PER_TIMEOUT = 2 * MIB
 piece, the timeout is extended once for every so many bytes that may be in them: with 60 s, that assumes 280 kbit/s."""
 IDLE_S_MAX = 4.0
 """A TLS connection that has been idle for longer is not reused, because a router may have silently forgotten it."""
-# The Python of conda lacks this name on Linux, and Windows has no such option.
-_TCP_NOTSENT_LOWAT = getattr(socket, "TCP_NOTSENT_LOWAT", 25 if sys.platform == "linux" else None)
 
 _Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
@@ -120,9 +119,7 @@ async def _open_tcp(target: ApiTarget) -> _Streams:
 
 async def _open_streams(target: ApiTarget, connection: socket.socket, route: Proxy | None = None) -> _Streams:
     """Take over an open connection, and verify the node's certificate. A proxy only carries the encrypted bytes."""
-    if _TCP_NOTSENT_LOWAT is not None:
-        with contextlib.suppress(OSError):  # otherwise the kernel accepts megabytes at once, and hides the progress
-            connection.setsockopt(socket.IPPROTO_TCP, _TCP_NOTSENT_LOWAT, PIECE_BYTES)
+    limit_unsent_bytes(connection, PIECE_BYTES)  # so that the progress of an upload shows
     try:
         async with asyncio.timeout(HANDSHAKE_S):
             return await asyncio.open_connection(

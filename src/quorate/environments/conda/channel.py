@@ -30,6 +30,7 @@ from quorate.execute.packages.conda import MIRROR_VARIABLES, download, locate_ch
 from quorate.execute.packages.connections import connection_settings, open_address
 from quorate.execute.packages.pip_settings import CERTIFICATE_FIX
 from quorate.execute.packages.retries import StatusError, call_with_retries, find_busy_address
+from quorate.files.operating_system import IS_WINDOWS
 from quorate.files.user_cache import cache_folder
 from quorate.files.user_notes import ProgressNote
 from quorate.model.locks.environment_lock import BIOCONDA, CONDA_FORGE, CondaChannel, CondaPackage
@@ -312,8 +313,8 @@ def _unreachable(error: Exception, names: Sequence[CondaChannel]) -> WorldError:
     fix = (
         f"check the network and try again, or set {' or '.join(variables.values())} to a mirror of {' or '.join(names)}"
     )
-    if "peer certificate" in cause:
-        fix = CERTIFICATE_FIX
+    if "peer certificate" in cause:  # on Windows, rattler asks the system, and ignores SSL_CERT_FILE
+        fix = "import the issuer's certificate with certmgr.msc" if IS_WINDOWS else CERTIFICATE_FIX
     elif any(map(os.environ.get, variables.values())) and re.search(r"\b40[13] ", cause):
         fix = "check the mirror's URL, and put its password in that URL or in ~/.netrc"
     return WorldError(f"the list of packages of {where} cannot be read: {cause[:120]}", field="dependencies", fix=fix)
