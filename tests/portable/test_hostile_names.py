@@ -11,11 +11,16 @@ import pytest
 
 from quorate.bundle.archives import find_bundle
 from quorate.client import job_forms
+from quorate.client.records import run_record_check
+from quorate.client.records.draft_origin import Origin, accept_any_run
+from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results import result_files
+from quorate.client.results.array_elements import Element
 from quorate.client.results.result_files import describe_folded, save_files
 from quorate.client.teams.job_copies import write_files
-from quorate.errors import InvalidField
-from quorate.files import disk_names
+from quorate.errors import BadScript, InvalidField
+from quorate.files import disk_names, operating_system
+from quorate.products.shares.client.owners.proposal_folder import ProposalFolder
 
 ON_WINDOWS = sys.platform == "win32"
 SAFE_NAMES = {
@@ -118,3 +123,57 @@ def test_a_bundle_in_an_archive_is_not_unpacked_under_odd_names(here, name):
             archive.writestr(f"study/{inner}", "{}")
     with pytest.raises(InvalidField, match="Windows cannot have"), find_bundle(Path("download.zip")):
         pass
+
+
+def test_a_safe_name_replaces_no_file_without_the_right(here):
+    save_files({"a_b": b"mine"}, Path("out"))
+    save_files({"a:b": b"result"}, Path("out"), lambda path, place: "no")
+    assert read_tree(here) == {"out/a_b": b"mine", "out/a_b.1": b"result"}
+
+
+def test_a_safe_name_is_not_saved_through_a_link(here):
+    save_files({"e": b"mine"}, Path("mine"))
+    Path("out").mkdir()
+    Path("out/d_").symlink_to("../mine")
+    with pytest.raises(InvalidField, match="is a link or a file"):
+        save_files({"d:/e": b"result"}, Path("out"))
+    assert Path("mine/e").read_bytes() == b"mine"
+
+
+def test_a_proposal_has_no_file_of_an_owner_named_like_a_device(here):
+    proposal = ProposalFolder.__new__(ProposalFolder)
+    proposal.folder = here
+    with pytest.raises(InvalidField, match="Windows cannot have"):
+        proposal.has("nul.joined")
+    with pytest.raises(InvalidField, match="Windows cannot have"):
+        proposal.write("nul.joined", b"")
+
+
+def test_a_file_of_a_shared_job_replaces_no_other(here):
+    Path("a.txt").write_bytes(b"first")  # as A.txt would be on a disk that ignores case
+    with pytest.raises(FileExistsError):
+        write_files({"a.txt": b"second"}, here)
+
+
+@pytest.mark.parametrize("names", [["nul." + "x" * 251], ["a:" + "x" * 253, "a_" + "x" * 253]], ids=["safe", "twins"])
+def test_a_name_of_the_greatest_length_is_saved(here, names):
+    save_files({name: name.encode() for name in (*names, "z")})
+    assert sorted(read_tree(here).values()) == sorted(name.encode() for name in (*names, "z"))
+
+
+def test_a_safe_name_in_the_directory_of_the_job_keeps_the_file_of_the_user(here, tmp_path):
+    (project := tmp_path / "project").mkdir()
+    (project / "a_b.csv").write_bytes(b"mine")
+    record = RunRecord(Origin(folder=bytes(project), sent=(), read_ns=2**62, script="main.py"), [])
+    save_files({"a:b.csv": b"result"}, project, record.right_to_replace)
+    assert read_tree(project) == {"a_b.csv": b"mine", "a_b.1.csv": b"result"}
+
+
+def test_the_user_can_accept_a_run_that_missed_a_network_share(here, monkeypatch):
+    for module in (run_record_check, operating_system):
+        monkeypatch.setattr(module, "IS_WINDOWS", True)
+    part = Element(0, "success", 0, b"", record=b"missing\0\\\\host\\share\\x\0")
+    record = RunRecord(Origin(folder=bytes(here), sent=(), read_ns=1, script="main.py"), [part])
+    with pytest.raises(BadScript, match="no network shares"):
+        record.require_complete(None)
+    record.require_complete(accept_any_run)

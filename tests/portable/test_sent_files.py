@@ -9,6 +9,7 @@ import pytest
 from quorate.client.each.file_drafts import find_files
 from quorate.files.job_paths import job_folders
 from quorate.files.operating_system import is_remote_path
+from quorate.scripts import excluded_files
 from quorate.scripts.excluded_files import Sieve, is_secret
 from quorate.scripts.job_files import gather_files, listed
 
@@ -64,3 +65,8 @@ def test_the_top_of_a_drive_is_an_ordinary_directory(tmp_path, monkeypatch):
 def test_windows_never_looks_up_a_name_that_leads_to_another_machine_or_a_device(name):
     assert is_remote_path(name) == (sys.platform == "win32")
     assert not any(map(is_remote_path, ("data\\sales.csv", "C:\\data", "../a//b", "null.txt")))
+
+
+def test_windows_withholds_the_passwords_of_postgres(monkeypatch):
+    monkeypatch.setattr(excluded_files, "IS_WINDOWS", True)
+    assert excluded_files.has_secret_name("postgresql/PgPass.conf")

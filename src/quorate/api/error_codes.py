@@ -276,6 +276,15 @@ def decode_error(name: str, line: str, *, field: str = "", fix: str = "") -> Quo
     return error_named(name, cause, field=field, fix=own_fix or fix)
 
 
+def is_problem(body: bytes) -> bool:
+    """Return whether the body of a response is an error as a node reports it."""
+    try:
+        msgspec.json.decode(body, type=Problem)
+    except (msgspec.DecodeError, UnicodeError):
+        return False
+    return True
+
+
 def error_of(body: bytes, status: int) -> QuorateError:
     """Return the error in a node's response. A body that cannot be parsed gives a generic QuorateError."""
     try:

@@ -15,7 +15,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Any
 
 from quorate.cli.terminal import broken_pipe, render
-from quorate.cli.terminal.foreground import get_interruption_message, get_termination_signal
+from quorate.cli.terminal.foreground import get_interruption_message, get_termination_signal, take_followed_job
 from quorate.errors import (
     DISK_FULL_CODES,
     OPTION_OF_FIELD,
@@ -80,6 +80,7 @@ def _run(given: list[str], place: Place | None) -> int:
     from quorate.cli.terminal import confirmation
 
     confirmation.typed[:] = given
+    take_followed_job()
     try:
         words = split_arguments(given) or ["--help"]
         return _dispatch(words, place)
@@ -94,6 +95,10 @@ def _run(given: list[str], place: Place | None) -> int:
         answered = ask_for_options(error, given)
         return _run(answered, place) if answered else ended_with(error, given)
     except QuorateError as error:
+        if job := take_followed_job():
+            from quorate.client.transport.repetition import name_submitted_job
+
+            name_submitted_job(error, job)
         return ended_with(error, given)
     except broken_pipe.ReaderGone as gone:
         return gone.exit_code

@@ -27,6 +27,7 @@ from typing import NamedTuple
 from quorate.errors import DISK_FULL_CODES, InvalidField
 from quorate.files.free_space import find_nearest_folder
 from quorate.files.operating_system import IS_WINDOWS
+from quorate.model.runs.workspace import NAME_BYTES_MAX
 
 _CASE_PAIR = ("a", "A")
 _NORMAL_FORM_PAIR = tuple(os.fsdecode(name.encode()) for name in ("\u00e9", "e\u0301"))  # writable in any locale
@@ -109,7 +110,15 @@ def _read_rules(folder: Path) -> NameRules:
 def list_numbered(path: str, mark: str = "") -> Iterator[str]:
     """Yield `dir/name.1.txt`, `dir/name.2.txt` and so on for `dir/name.txt`. `mark` goes before the number."""
     inner = Path(path)
-    return (inner.with_name(f"{inner.stem}{mark}.{number}{inner.suffix}").as_posix() for number in count(1))
+    names = (_join_within_limit(inner.stem, f"{mark}.{number}", inner.suffix) for number in count(1))
+    return (inner.with_name(name).as_posix() for name in names)
+
+
+def _join_within_limit(stem: str, middle: str, suffix: str) -> str:
+    """Join the parts of a name, and shorten the longer of its ends until every disk takes it."""
+    while len(os.fsencode(stem + middle + suffix)) > NAME_BYTES_MAX:
+        stem, suffix = (stem[:-1], suffix) if len(stem) > len(suffix) else (stem, suffix[:-2] + suffix[-1])
+    return stem + middle + suffix
 
 
 class DiskNames:
@@ -131,7 +140,7 @@ class DiskNames:
             return name
         folder = find_nearest_folder(self._root)
         if _FORBIDDEN_ON_WINDOWS.search(name) and (IS_WINDOWS or not _keeps_name(folder, name)):
-            name = _FORBIDDEN_ON_WINDOWS.sub("_", name)
+            name = _join_within_limit("", "", _FORBIDDEN_ON_WINDOWS.sub("_", name))
         if _SHORT_NAME.fullmatch(name) and (IS_WINDOWS or _has_short_names(folder)):
             name = name.replace("~", "_")
         return name

@@ -17,8 +17,11 @@ from tests.support.terminal import Done, beside, cli_for
 from tests.support.transport.meshes import until
 
 from quorate.cli.terminal import foreground
+from quorate.client.client import Client
 from quorate.client.formatting.run_endings import AT_THE_CAP, program_error
+from quorate.client.submission.submitter import Submitter
 from quorate.client.transport import api_client
+from quorate.errors import NoNetwork
 from quorate.model.units import JobId
 from quorate.node.roles.requester.views import view_of
 
@@ -387,6 +390,20 @@ async def test_a_node_that_stays_away_is_an_error_that_says_where_the_job_is(
     assert (done.code, done.out) == (61, "")
     goes_on = f"the job keeps running: quorate status {only_job(desk)[:12]}"
     assert done.err.splitlines()[-1].endswith(f"fix: quorate node start; {goes_on}")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("place", "step"), [(Submitter, "_wrap"), (Client, "logs")])
+async def test_a_link_that_is_lost_after_the_submission_names_the_job(
+    ask: Asked, desk: BoxedHandler, private: tuple[str, ...], monkeypatch: pytest.MonkeyPatch, place: type, step: str
+) -> None:
+    async def lose_link(*_: object) -> None:
+        raise NoNetwork("no node responds", field="door")
+
+    monkeypatch.setattr(place, step, lose_link)
+    done = await ask("run", *private)
+    assert done.code == 61
+    assert done.err.splitlines()[-1].endswith(f"so follow it: quorate status {only_job(desk)[:12]} --watch")
 
 
 @pytest.mark.slow

@@ -384,3 +384,42 @@ async def test_a_system_without_unix_sockets_or_the_socket_option_connects_over_
     assert await api.send("PUT", "/x", bytes(MIB)) == b"good"
     with pytest.raises(NoNetwork, match="no node responds"):
         await ApiClient(Path("node", "door.sock")).send("GET", "/x")
+
+
+async def test_a_deletion_is_sent_once(node, api):
+    node.script = [cut, respond]
+    with pytest.raises(NoNetwork, match=UNKNOWN):
+        await api.send("DELETE", "/x")
+    assert len(node.requests) == 1
+
+
+@pytest.mark.usefixtures("impatient")
+async def test_a_copy_that_is_refused_after_silence_proves_nothing(node, api):
+    node.script = [stay_silent, refuse(403)]
+    with pytest.raises(QuorateError, match=UNKNOWN) as caught:
+        await api.send("POST", "/v1/jobs", b"job", name="submit")
+    assert follows_loss(caught.value)
+
+
+@pytest.mark.usefixtures("proxy")
+@pytest.mark.parametrize("host", [NEAR, FAR])
+async def test_a_certificate_of_the_same_authority_for_another_name_gets_no_request(node, host):
+    address = DoorAddress(f"https://{host}:{node.port}", authority=node.authority, server_name="other.test")
+    with pytest.raises(WrongNetwork):
+        await ApiClient(address).send("GET", "/x")
+    assert not node.requests
+
+
+async def test_a_request_that_is_sent_once_gets_a_new_connection(node, api):
+    await api.send("GET", "/x")
+    await api.send("POST", "/x", b"pay", name="pay_from_treasury")
+    assert node.connections == 2
+
+
+@pytest.mark.parametrize("status", [502, 503, 504])
+async def test_the_error_of_a_reverse_proxy_counts_as_a_lost_response(node, api, status):
+    node.script = [refuse(status), respond, refuse(status)]
+    assert await api.send("POST", "/v1/jobs", b"job", name="submit") == b"good"
+    with pytest.raises(NoNetwork, match=UNKNOWN):
+        await api.send("POST", "/x", b"pay", name="pay_from_treasury")
+    assert len(node.requests) == 3

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 NOTHING_DONE = "interrupted; nothing was changed"
 _farewell = NOTHING_DONE
 _termination_signal = 0
+_job = ""
 Q = TypeVar("Q")
 T = TypeVar("T")
 
@@ -31,8 +32,17 @@ def follow(job: str) -> None:
     """Set the interruption message to explain that the job keeps running. Call this once the job exists."""
     from quorate.cli.terminal.render import short
 
+    global _job
+    _job = job
     name = short(job)
     on_interruption(f"interrupted; the job keeps running: quorate status {name} (or stop it: quorate cancel {name})")
+
+
+def take_followed_job() -> str:
+    """Return the job that the command follows, or "", and forget it for the next command of this process."""
+    global _job
+    job, _job = _job, ""
+    return job
 
 
 def get_interruption_message() -> str:

@@ -30,6 +30,7 @@ from quorate.environments.projects.known_packages import LESS_USED, PACKAGE_OF
 from quorate.environments.projects.local_pythons import Environment
 from quorate.environments.projects.project import normalised
 from quorate.errors import BadScript, UnsentFiles
+from quorate.files.disk_names import DiskNames
 from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import JobFolders, name_of
 from quorate.files.operating_system import IS_WINDOWS, is_remote_path, normal_path, relative_path, with_slashes
@@ -105,7 +106,8 @@ class RunRecord:
     def require_complete(self, on_unsent: OnUnsent | None) -> None:
         """Raise UnsentFiles if the job lacked files or the network, or call `on_unsent` instead if it is given. Unless
         that is `accept_any_run`, also raise BadScript for problems with the clock, the seed or absolute paths."""
-        self._refuse_windows_paths()
+        if on_unsent is not accept_any_run:
+            self._refuse_windows_paths()
         self._require_files(on_unsent)  # first, because a script may download only what it does not find
         if on_unsent and (tools := self.lacked_tools()):
             on_unsent(tools)
@@ -191,7 +193,7 @@ class RunRecord:
         sought = (text for kind in ("missing", "globbed", "listed") for text in self._texts.get(kind, ()))
         if remote := sorted(filter(is_remote_path, sought)):  # these cannot be looked up, so they may exist
             message = f"the script looked for {some(remote)}, but a job has no network shares or devices"
-            fix = f"copy the files into this directory, or {self._describe_acceptance()}"
+            fix = f"copy the files into this directory and write their paths with /, or {self._describe_acceptance()}"
             raise BadScript(message, field=origin.script, fix=fix)
         for pattern in map(_relative, (*self._of("globbed"), *self._of("listed"))):
             if "\\" in pattern and any(glob.iglob(pattern, root_dir=self._folder, recursive=True)):
@@ -384,7 +386,9 @@ class RunRecord:
         origin = self._origin
         name = name_of(path)
         if os.path.realpath(os.path.join(self._folder, name)) != os.path.realpath(place):
-            return "yes"  # a separate output directory, which the program does not read
+            safe = os.path.join(self._folder, DiskNames(Path(self._folder)).fit(name))
+            # The program reads no separate output directory, but a safe name in its own may be that of another file.
+            return "no" if os.path.realpath(safe) == os.path.realpath(place) else "yes"
         if origin is None or path in origin.renamed:
             return "unknown"
         if max(place.lstat().st_mtime_ns, place.lstat().st_ctime_ns) > origin.read_ns:

@@ -75,6 +75,7 @@ from quorate.privacy.sealed_programs import count_sealable, seal_module
 from quorate.privacy.tier import JobKeys, SealedJob, Tier
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
+from quorate.client.transport.repetition import name_submitted_job
 
 if TYPE_CHECKING:
     from quorate.client.data.datasets import DataProgress
@@ -158,12 +159,16 @@ class Submitter:
                 job, draws = await self._send_one(draft, key)
                 if not (draws and draws.draws):
                     job, draws = await self._replace_if_provider_lost(draft, job, key) or (job, draws)
-        if draws and draws.draws:
-            await self._wrap(draws, {job})
-        elif _needs_wraps(draft):
-            views = await self.wrap_when_drawn([job])
-            if views and views[0].ended and not views[0].has_result:
-                raise error_without_result(views[0])
+        try:
+            if draws and draws.draws:
+                await self._wrap(draws, {job})
+            elif _needs_wraps(draft):
+                views = await self.wrap_when_drawn([job])
+                if views and views[0].ended and not views[0].has_result:
+                    raise error_without_result(views[0])
+        except QuorateError as error:
+            name_submitted_job(error, job.hex())
+            raise
         return job
 
     async def _replace_if_provider_lost(self, draft: Draft, job: JobId, key: str) -> tuple[JobId, Draws | None] | None:

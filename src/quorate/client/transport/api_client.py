@@ -22,7 +22,7 @@ import msgspec
 from quorate.access.tokens import OWN_SOCKET, signed_in
 from quorate.api import endpoints
 from quorate.api.endpoints import BlobName, Endpoint, access
-from quorate.api.error_codes import error_of
+from quorate.api.error_codes import error_of, is_problem
 from quorate.api.http_forms import BODY, JobChanges, Parameters, form_of
 from quorate.client.transport.connection import Broken, Connection, HttpAnswer, parse_address
 from quorate.client.transport.repetition import Repetition, classify_request, follows_loss
@@ -58,6 +58,8 @@ SILENCES_MAX = 2
 REOPEN_S = 1.0
 RETURN_S, RETURN_STEP_S = 30.0, 0.2
 """How long and how often to poll a node that stopped responding. A supervisor restarts it within seconds."""
+_REMOTE_FIX = "check your connection and your proxy, or contact the node's owner"
+_OF_GATEWAYS = (HTTPStatus.BAD_GATEWAY, HTTPStatus.SERVICE_UNAVAILABLE, HTTPStatus.GATEWAY_TIMEOUT)
 
 Q = TypeVar("Q")
 A = TypeVar("A")
@@ -262,6 +264,8 @@ class ApiClient:
             answer = await connection.ask(method, path, body, timeout_s, self.answer_bytes_max)
             if answer.status == HTTPStatus.REQUEST_TIMEOUT:
                 raise Broken("the node gave up on a request that had stalled")
+            if answer.status in _OF_GATEWAYS and not isinstance(self._target, Path) and not is_problem(answer.body):
+                raise Broken("a reverse proxy has responded in place of the node")
         except BaseException:
             connection.close()
             raise
@@ -341,15 +345,11 @@ class ApiClient:
     def _lost_error(self) -> NoNetwork:
         if isinstance(self._target, Path):
             return self._unreachable_error()
-        return NoNetwork(
-            f"the connection to {self._target} was lost", field="door", fix="try again, or contact the node's owner"
-        )
+        return NoNetwork(f"the connection to {self._target} was lost", field="door", fix=_REMOTE_FIX)
 
     def _unreachable_error(self) -> NoNetwork:
         if not isinstance(self._target, Path):
-            return NoNetwork(
-                f"no node responds on {self._target}", field="door", fix="try again, or contact the node's owner"
-            )
+            return NoNetwork(f"no node responds on {self._target}", field="door", fix=_REMOTE_FIX)
         return NoNetwork(
             f"no node responds on {self._target}", field="QUORATE_HOME", fix=start_command(self._target.parent.parent)
         )
@@ -412,5 +412,5 @@ async def _lines(connection: Connection, path: str) -> AsyncIterator[bytes]:
 
 def _timeout_error() -> WorldError:
     return WorldError(
-        "timed out waiting for your node to respond", field="door", fix="try again, or see the node's log"
+        "timed out waiting for your node to respond", field="door", fix="check your connection, or see the node's log"
     )

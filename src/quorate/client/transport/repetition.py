@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import Enum, auto
 
 from quorate.client.transport.connection import Broken
-from quorate.errors import QuorateError
+from quorate.errors import NoNetwork, QuorateError
 
 
 class Repetition(Enum):
@@ -45,3 +45,10 @@ def classify_request(method: str, endpoint_name: str = "") -> Repetition:
 def follows_loss(error: QuorateError) -> bool:
     """Return whether an attempt at the failed request got no response. Even a refusal then proves nothing about it."""
     return isinstance(error.__cause__, (Broken, TimeoutError))
+
+
+def name_submitted_job(error: QuorateError, job: str) -> None:
+    """If the way to the node has failed, say how to follow the job, because submitting it again would pay twice."""
+    name = job[:12]
+    if (isinstance(error, NoNetwork) or error.field == "door") and name not in error.fix:
+        error.extend_fix(f"the job is submitted already, so follow it: quorate status {name} --watch")
