@@ -7,6 +7,7 @@ import contextlib
 import socket
 import threading
 from functools import cache
+
 from quorate.sockets.unsent_bytes import limit_unsent_bytes
 
 BUFFER_BYTES = 65_536

@@ -37,7 +37,7 @@ from quorate.client.submission.large_jobs import add_sealing_time, assume_data_s
 from quorate.client.submission.placement import Placer
 from quorate.client.submission.spot_checks import is_drawn
 from quorate.client.transport.api_client import ApiClient
-from quorate.client.transport.repetition import follows_loss
+from quorate.client.transport.repetition import follows_loss, name_submitted_job
 from quorate.client.transport.response_checks import error_without_result, status_of
 from quorate.client.transport.upload_progress import UploadProgress
 from quorate.client.user_text.user_warnings import print_warning
@@ -75,7 +75,6 @@ from quorate.privacy.sealed_programs import count_sealable, seal_module
 from quorate.privacy.tier import JobKeys, SealedJob, Tier
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
-from quorate.client.transport.repetition import name_submitted_job
 
 if TYPE_CHECKING:
     from quorate.client.data.datasets import DataProgress

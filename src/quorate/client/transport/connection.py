@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import ipaddress
 import socket
 import ssl
-import sys
 import time
 from collections.abc import AsyncGenerator, Callable
 from pathlib import Path
