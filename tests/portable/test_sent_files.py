@@ -7,11 +7,13 @@ from pathlib import Path
 import pytest
 
 from quorate.client.each.file_drafts import find_files
+from quorate.execute.runtimes.known_starters import load_starters
 from quorate.files.job_paths import job_folders
 from quorate.files.operating_system import is_remote_path
 from quorate.scripts import excluded_files
 from quorate.scripts.excluded_files import Sieve, is_secret
 from quorate.scripts.job_files import gather_files, listed
+from quorate.scripts.languages.python.starter import describe_current_starter
 
 SENT = ("data/sales.csv", "data/raw/größe.csv", "helpers/tool.py")
 WITHHELD = (".env", "data/credentials.json", ".ssh/config", "data/.aws/config", ".venv/pyvenv.cfg", ".git/config")
@@ -70,3 +72,7 @@ def test_windows_never_looks_up_a_name_that_leads_to_another_machine_or_a_device
 def test_windows_withholds_the_passwords_of_postgres(monkeypatch):
     monkeypatch.setattr(excluded_files, "IS_WINDOWS", True)
     assert excluded_files.has_secret_name("postgresql/PgPass.conf")
+
+
+def test_a_job_carries_a_starter_that_providers_have_preloaded():
+    assert describe_current_starter() in load_starters().values()

@@ -50,7 +50,8 @@ class StarterSources(NamedTuple):
 
 @cache
 def plain_sources(is_native: bool) -> StarterSources:
-    texts = {path.stem: path.read_text("utf-8") for path in sorted(Path(starter.__file__).parent.glob("*.py"))}
+    paths = sorted(Path(starter.__file__).parent.glob("*.py"), key=str)  # paths of Windows compare without case
+    texts = {path.stem: path.read_text("utf-8") for path in paths}
     core = texts.pop("__init__")
     shared = (*_IN_EACH_RUN, *_IN_BOTH)
     modules = {name: text for name, text in texts.items() if name in shared or (name in _NATIVE) == is_native}
