@@ -131,6 +131,7 @@ def test_a_safe_name_replaces_no_file_without_the_right(here):
     assert read_tree(here) == {"out/a_b": b"mine", "out/a_b.1": b"result"}
 
 
+@pytest.mark.skipif(ON_WINDOWS, reason="Windows needs a privilege for links, and Wine makes none")
 def test_a_safe_name_is_not_saved_through_a_link(here):
     save_files({"e": b"mine"}, Path("mine"))
     Path("out").mkdir()
