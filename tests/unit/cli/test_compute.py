@@ -388,7 +388,7 @@ async def test_a_node_that_stays_away_is_an_error_that_says_where_the_job_is(
         await asyncio.sleep(0.3)
     done = await running
     assert (done.code, done.out) == (61, "")
-    goes_on = f"the job keeps running: quorate status {only_job(desk)[:12]}"
+    goes_on = f"the job is submitted already, so follow it: quorate status {only_job(desk)[:12]} --watch"
     assert done.err.splitlines()[-1].endswith(f"fix: quorate node start; {goes_on}")
 
 

@@ -16,7 +16,7 @@ from quorate.cli.jobs.live_log import LiveLog, work_line
 from quorate.cli.terminal import render
 from quorate.cli.terminal.transfer_display import TransferMeter
 from quorate.client.formatting.run_endings import more_time, out_of_stack, with_price
-from quorate.errors import NoNetwork, QuorateError
+from quorate.errors import QuorateError
 from quorate.model.runs.trap import RunStatus
 
 if TYPE_CHECKING:
@@ -59,8 +59,7 @@ async def follow(
     """Show each state change until the job ends or, with `settled`, until it is paid. Return the final view.
 
     With a `log`, also show the members' progress and live log. If the submitting process died, this client sends the
-    node the wrapped keys that it still needs. This waits through a restart of the node. If the node remains
-    unreachable, the error explains how to find the job later.
+    node the wrapped keys that it still needs. This waits through a restart of the node.
     """
     settling = asyncio.create_task(client.wait_settled(job))
     tasks = [settling, *([asyncio.create_task(_show_work(client, job, shown, log))] if log else [])]
@@ -72,9 +71,6 @@ async def follow(
         if not view.has_result and not view.settled:
             return await client.status(job)  # Streamed views lack the amount that is owed.
         return view
-    except NoNetwork as error:
-        error.extend_fix(f"the job keeps running: quorate status {render.short(job)}")
-        raise
     finally:
         for task in tasks:
             task.cancel()

@@ -49,6 +49,5 @@ def follows_loss(error: QuorateError) -> bool:
 
 def name_submitted_job(error: QuorateError, job: str) -> None:
     """If the way to the node has failed, say how to follow the job, because submitting it again would pay twice."""
-    name = job[:12]
-    if (isinstance(error, NoNetwork) or error.field == "door") and name not in error.fix:
-        error.extend_fix(f"the job is submitted already, so follow it: quorate status {name} --watch")
+    if isinstance(error, NoNetwork) or error.field == "door":
+        error.extend_fix(f"the job is submitted already, so follow it: quorate status {job[:12]} --watch")
