@@ -44,7 +44,9 @@ def test_the_next_release_freezes_each_routine() -> None:
 
 
 def test_each_released_budget_keeps_its_limit_and_its_charge(tmp_path: Path) -> None:
-    for release in list_releases(BUDGET_SPECIMEN):
+    releases = list_releases(BUDGET_SPECIMEN)
+    assert releases
+    for release in releases:
         (tmp_path / release).mkdir()
         unpack(RELEASES / release / BUDGET_SPECIMEN, tmp_path / release)
         budget = open_table_budget(Keyring(tmp_path / release), lambda _: False, "stays", None)
