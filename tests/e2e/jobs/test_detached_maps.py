@@ -57,7 +57,7 @@ class Point:
     x: int
 
 
-@quorate.job(runtime="python-small")
+@quorate.job(runtime="python-small", seed=7)
 def locate(x):
     import random
 

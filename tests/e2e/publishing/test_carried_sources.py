@@ -86,7 +86,7 @@ def test_a_source_with_withheld_data_stays_a_hash_and_a_reader_needs_its_server(
     assert done.out == "47"
     assert "only the hashes of these sources: roost 0.8 (withheld data is repeated there)" in flatten(done.err)
     assert not read_bundle("sources/")
-    assert json.loads(read_bundle()["recipe.json"])["format"] == "quorate bundle 2"
+    assert json.loads(read_bundle()["recipe.json"])["format"] == "quorate bundle 4"  # which withholds the seeds too
     forget(read_lock())
     served.write_bytes(served.read_bytes() + b"x")
     stopped = author.ask_reader("rerun", f"--file hens.csv={Path.cwd()}/hens.csv --opening ../paper.opening")
