@@ -95,6 +95,14 @@ async def test_the_sales_example_needs_the_same_little_fuel_on_any_worker_and_af
     assert first.fuel_used == second.fuel_used < bare.fuel_used, "it costs more than the script did without a starter"
 
 
+async def test_a_script_that_does_not_seem_to_draw_numbers_has_a_fresh_seed_too() -> None:
+    files = {"job.py": "import os; print(getattr(os, 'uran' + 'dom')(16).hex())"}
+    tasks = [draft_tasks("python-small", files)[0] for _ in range(2)]
+    async with runtime_pool() as pool:
+        printed = [(await pool.run(task)).output for task in (*tasks, tasks[0])]
+    assert printed[1] != printed[0] == printed[2]
+
+
 def test_a_key_from_before_the_preloaded_editions_still_names_its_job() -> None:
     write({"job.py": "print(1)"})
     draft = builder_of(RunRequest(program="job.py")).build()

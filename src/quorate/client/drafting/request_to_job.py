@@ -54,7 +54,7 @@ from quorate.scripts.job_files import FoundFile, Named, gather_files, listed, pl
 from quorate.scripts.languages.octave.language import OCTAVE_VARIABLE
 from quorate.scripts.languages.python.entry_points import is_python, script_of, start_of
 from quorate.scripts.languages.python.script import Script, read_script
-from quorate.scripts.languages.python.starter import starter_file
+from quorate.scripts.languages.python.starter import BARE_SEED, starter_file
 from quorate.scripts.languages.python2.language import PYTHON_2_KIND
 from quorate.scripts.languages.shell.language import MAKEFILES
 from quorate.scripts.languages.table import COMMAND_TYPES
@@ -330,9 +330,11 @@ def _surroundings(
     if large_times and not is_native:
         names = some([file.path for file in data.local_files])
         request.note(ImportantNote(f"large files keep no modification time, so {names} will have the time of the job"))
-    # a bundle allows a seed only in the starter's part for it
     if request.hidden_seed is not None and steps[0].kind != "function":
-        parts = with_seed_part(parts, request.hidden_seed)
+        if is_native or "unseeded_random" in parts or b"random" in code:
+            parts = with_seed_part(parts, request.hidden_seed)
+        else:  # compiling that part would double the fuel of a short script
+            parts[BARE_SEED] = request.hidden_seed
     seed_of_calls = request.hidden_seed if steps[0].kind == "function" else None
     return JobSurroundings(job, sorted(empty), variables, parts, seed_of_calls, large_times)
 

@@ -14,6 +14,10 @@ from quorate.execute.runtimes.known_starters import KnownStarter, prefer_stored
 from quorate.execute.starter_packing import join_starter, packed_sources
 from quorate.model.runs.workspace import PACKAGES, RunFile
 
+BARE_SEED = "seed"
+"""Among the parts of a WebAssembly job: a seed for which no module starts. The job's random bytes follow from its whole
+input, so the seed only has to be in it. It goes into `needs`, which nothing reads there, because the readers of bundles
+accept no further setting."""
 _PATTERN = rb"""(?<=["'])[\w./=-]*\*[\w./=*?-]*(?=\\?["'])"""  # a string literal with a wildcard
 _BRINGS_NUMPY = rb"numpy|pandas|scipy|sklearn|matplotlib|pylab|seaborn|statsmodels|patsy|networkx|joblib|pickle"
 _MENTIONS = {"numpy": _BRINGS_NUMPY, "pandas": _BRINGS_NUMPY, "sys": rb"maxsize\b(?! ?=[^=])"}
@@ -52,13 +56,15 @@ def starter_file(
     core, sources, adapted = packed_sources(is_native)
     texts = [file.content for file in files if file.path == start.script or _is_source(file.path)]
     texts.append(" ".join(start.needs).encode())
+    started = {name: value for name, value in parts.items() if name != BARE_SEED}
+    seeds = [f"{BARE_SEED} {parts[BARE_SEED]}"] if BARE_SEED in parts else []
     settings = {
         **place,
         "script": start.script,
         "folders": start.folders,
         "main": start.main,
-        "needs": start.needs,
-        "parts": {**parts, "lookups": None},
+        "needs": (*start.needs, *seeds),
+        "parts": {**started, "lookups": None},
         "adapted": adapted,
         "mentioned": [name for name in adapted if _is_mentioned(name, texts)],
         "sources": sources if is_native else prefer_stored(sources),
