@@ -16,10 +16,10 @@ from _measure import QUORATE, Figure, alternating, machine_cpu_s, report, requir
 from environments import CREATE, run_plain
 
 from quorate.client.drafting.request_to_job import builder_of
-from quorate.execute.blocking import run_blocking
 from quorate.execute.native.engine import NativeScripts
 from quorate.execute.native.package_builds import list_recipes
 from quorate.execute.native.store import NativeStore
+from quorate.execute.waiting import run_blocking
 from quorate.model.locks.environment_lock import C_COMPILER
 from quorate.model.locks.source_lock import SourceLock, decode_lock
 from quorate.scripts.request import RunRequest

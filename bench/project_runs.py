@@ -17,7 +17,7 @@ from uv import find_uv_bin
 from quorate.client.drafting.request_to_job import builder_of
 from quorate.client.local.local_run import build_task, open_native_engine, pack_for_this_machine
 from quorate.client.local.machine_limits import with_machine_limits
-from quorate.execute.blocking import run_blocking
+from quorate.execute.waiting import run_blocking
 from quorate.model.runs.trap import RunStatus
 from quorate.scripts.request import RunRequest
 

@@ -7,11 +7,11 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from quorate.environments.failed_builds import build_unless_failed
-from quorate.execute.blocking import run_blocking
 from quorate.execute.native.editions import Edition
 from quorate.execute.native.engine import NativeScripts
 from quorate.execute.native.package_builds import BuildFailed, BuildNote, BuildRecipe
 from quorate.execute.native.store import NativeStore
+from quorate.execute.waiting import run_blocking
 from quorate.model.locks.source_lock import PackageBuild, SourceLock, select_for_build
 
 

@@ -24,8 +24,8 @@ from quorate.environments.projects.public_packages import VARIABLE, is_declared_
 from quorate.environments.projects.uv_settings import is_public_index
 from quorate.environments.wheels.source_archives import ARCHIVE_ERRORS, read_archive
 from quorate.errors import QuorateError, WorldError
-from quorate.execute.blocking import run_blocking
 from quorate.execute.native.store import NativeStore
+from quorate.execute.waiting import run_blocking
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
 from quorate.files.user_notes import ImportantNote

@@ -47,7 +47,7 @@ from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
 from quorate.client.run_loop import run_until_complete
 from quorate.client.wall_clock import now_ms
-from quorate.execute.blocking import run_blocking
+from quorate.execute.waiting import run_blocking
 from quorate.files.job_paths import name_of
 from quorate.model.demands import KNOWN_SEED
 from quorate.model.serialization.codec import encode

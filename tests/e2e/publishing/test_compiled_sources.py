@@ -12,8 +12,8 @@ from tests.support.fakes.loopback_index import LoopbackIndex
 from tests.support.programs.projects import BUNDLE, open_author
 from tests.support.programs.scripts import write
 
-from quorate.execute.blocking import run_blocking
 from quorate.execute.packages import index, pip
+from quorate.execute.waiting import run_blocking
 from quorate.model.locks.source_lock import SourceArchive
 
 pytestmark = pytest.mark.slow

@@ -15,8 +15,8 @@ from tests.support.repository import ROOT
 from quorate.client.drafting.request_to_job import builder_of
 from quorate.client.local.local_run import require_providers_sandbox
 from quorate.errors import UnsupportedMachine
-from quorate.execute.blocking import run_blocking
 from quorate.execute.sandbox.backend import MACHINE, NAMESPACES, TRACER, VARIABLE
+from quorate.execute.waiting import run_blocking
 from quorate.publishing import processors
 from quorate.publishing.projects import project_bundles
 from quorate.scripts.request import RunRequest

@@ -18,12 +18,12 @@ from tests.support.programs.scripts import write
 
 from quorate.bundle.format import decode_recipe
 from quorate.bundle.job_values import build_lock
-from quorate.execute.blocking import run_blocking
 from quorate.execute.native import package_builds
 from quorate.execute.native.engine import NativeScripts
 from quorate.execute.native.package_builds import BuildFailed, list_recipes
 from quorate.execute.packages import source_archives
 from quorate.execute.packages.file_store import entry_name
+from quorate.execute.waiting import run_blocking
 
 pytestmark = pytest.mark.slow
 

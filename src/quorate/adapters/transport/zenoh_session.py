@@ -444,7 +444,8 @@ async def open_zenoh(options: Mapping[str, str], listen: str) -> zenoh.Session:
     """Open a Zenoh session on another thread. Raises PortTaken or WorldError."""
     opening = _in_thread(lambda: _open(options, listen))
     try:
-        return await asyncio.shield(opening)
+        await asyncio.wait([opening])  # `asyncio.shield` would log the errors that are expected below
+        return opening.result()
     except asyncio.CancelledError:
         # Nothing can stop the thread, and its session must not keep the port.
         with contextlib.suppress(PortTaken, WorldError):

@@ -28,9 +28,9 @@ from uv import find_uv_bin
 from quorate import __version__
 from quorate.environments.projects.uv_settings import UV_S, pip_options, uv_settings
 from quorate.errors import WorldError
-from quorate.execute.blocking import run_blocking
 from quorate.execute.native.rootfs import root_packages
 from quorate.execute.packages.pip_settings import read_pip_options
+from quorate.execute.waiting import run_blocking
 
 PACKAGES = ("quorate", "quorate_functions", "quorate_models", "mhr", "snakemake_executor_plugin_quorate")
 INFO = f"quorate-{__version__}.dist-info"

@@ -28,6 +28,7 @@ from quorate.errors import QuorateError
 from quorate.execute.engine import Execution, Glimpse, Task
 from quorate.execute.pool.pool import WorkerPool
 from quorate.execute.runtimes.store import RuntimeStore
+from quorate.execute.waiting import await_shielded
 from quorate.model.network import LIMITS_MAX
 
 SLOTS = 64
@@ -106,7 +107,7 @@ class _PoolServer:
 
     async def _run(self, order: TaskOrder, writer: asyncio.StreamWriter) -> None:
         with contextlib.closing(writer), contextlib.suppress(QuorateError):
-            pool = await asyncio.shield(self._pool_for(order.runtime_folder))
+            pool = await await_shielded(self._pool_for(order.runtime_folder))
             task = msgspec.structs.replace(order.task, id=os.urandom(16))
             execution = await watched(
                 pool.run(task), lambda: pool.glimpse(task.id), lambda seen: _send(writer, TaskSeen(seen))

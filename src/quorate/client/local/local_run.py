@@ -41,7 +41,6 @@ from quorate.errors import (
     cause_and_fix,
 )
 from quorate.execute.arrays import Arrays
-from quorate.execute.blocking import run_blocking
 from quorate.execute.containers.task import split_off_image
 from quorate.execute.engine import ENDLESS_MS, DividedExecution, Engine, Execution, Glimpse, Module, RunEnd, Task
 from quorate.execute.kind import Guest, guest_of
@@ -58,6 +57,7 @@ from quorate.execute.pool.worker_count import slots_default
 from quorate.execute.runtimes.published import PublishedRuntime, runtime_of
 from quorate.execute.sandbox.backend import MACHINE, NAMESPACES, choose_own_backend
 from quorate.execute.segment_state import complete_segment
+from quorate.execute.waiting import run_blocking
 from quorate.files.operating_system import refuse_on_windows
 from quorate.files.user_notes import ProgressNote
 from quorate.model.job import JobCore

@@ -10,11 +10,11 @@ from typing import get_args
 from quorate.environments.conda.channel import CondaForge
 from quorate.environments.conda.omitted_bounds import ARCHIVE_ERRORS, DOWNLOADS_AT_ONCE
 from quorate.environments.conda.question import NamedChannels, UnusableChannel
-from quorate.execute.blocking import run_blocking
 from quorate.execute.native.conda_unpack import read_file
 from quorate.execute.native.store import NativeStore
 from quorate.execute.packages.cache import for_each
 from quorate.execute.packages.conda import BIOCONDA_FIX, BIOCONDA_IS_OFF, locate_channel
+from quorate.execute.waiting import run_blocking
 from quorate.files.file_formatting import some
 from quorate.model.locks.environment_lock import BIOCONDA, CONDA_FORGE, CondaChannel, CondaPackage
 

@@ -17,11 +17,11 @@ from quorate.environments.conda.r_description import list_dependencies, read_fie
 from quorate.environments.conda.requirement import R_BASE, Requirement, r_requirement
 from quorate.environments.conda.search import Search, SolverRequest
 from quorate.errors import InvalidField, QuorateError
-from quorate.execute.blocking import run_blocking
 from quorate.execute.native.conda_unpack import read_file
 from quorate.execute.native.store import NativeStore
 from quorate.execute.packages.cache import for_each
 from quorate.execute.packages.file_store import NotFetched
+from quorate.execute.waiting import run_blocking
 from quorate.model.units import MIB
 
 CHANGES_MAX = 40

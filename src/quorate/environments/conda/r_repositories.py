@@ -29,10 +29,10 @@ from quorate.environments.conda.r_sources import (
 )
 from quorate.environments.stored_json import store_json
 from quorate.errors import QuorateError
-from quorate.execute.blocking import run_blocking
 from quorate.execute.native.store import NativeStore
 from quorate.execute.packages import source_archives
 from quorate.execute.packages.cache import for_each
+from quorate.execute.waiting import run_blocking
 from quorate.files.user_cache import cache_folder
 from quorate.model.locks.source_lock import SOURCE_BYTES_MAX
 

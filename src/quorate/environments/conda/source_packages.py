@@ -27,13 +27,13 @@ from quorate.environments.conda.summary import format_day
 from quorate.environments.failed_builds import build_unless_failed, has_failed
 from quorate.environments.version_options import NEAREST, UnmetPin
 from quorate.errors import Fix, MissingPackage, UserError
-from quorate.execute.blocking import run_blocking
 from quorate.execute.native.editions import NEWEST_EDITION
 from quorate.execute.native.engine import NativeScripts
 from quorate.execute.native.install import install_root
 from quorate.execute.native.package_builds import BuildFailed, BuildProgress, BuildRecipe, gather_or_cancel
 from quorate.execute.native.store import NativeStore
 from quorate.execute.packages.cache import for_each
+from quorate.execute.waiting import run_blocking
 from quorate.files.file_formatting import some
 from quorate.files.user_notes import VersionNote
 from quorate.model.locks.environment_lock import CondaPackage

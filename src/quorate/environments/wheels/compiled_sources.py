@@ -26,12 +26,12 @@ from quorate.environments.wheels.refusals import Refusal
 from quorate.environments.wheels.source_archives import list_needs, read_members
 from quorate.environments.wheels.uv import Uv, UvQuestion, minor_of
 from quorate.errors import MissingPackage
-from quorate.execute.blocking import run_blocking
 from quorate.execute.native.editions import NEWEST_EDITION
 from quorate.execute.native.engine import NativeScripts
 from quorate.execute.native.install import install_root
 from quorate.execute.native.package_builds import BuildNote, BuildRecipe
 from quorate.execute.native.store import NativeStore
+from quorate.execute.waiting import run_blocking
 from quorate.model.locks.environment_lock import CondaPackage
 from quorate.model.locks.source_lock import PackageBuild, SourceArchive, select_for_build
 from quorate.model.locks.wheel_lock import Wheel

@@ -24,6 +24,7 @@ from quorate.execute.cluster.actor import ActorFacts, RunUpdate, SlotActor
 from quorate.execute.engine import Batch, Execution, Glimpse, Task
 from quorate.execute.pool import task_frames
 from quorate.execute.pool.placement import PoolSettings
+from quorate.execute.waiting import await_shielded
 from quorate.model.offer import ON_RAY
 from quorate.model.runs.trap import RunStatus
 
@@ -195,6 +196,6 @@ async def _call_actor(kind: type[T], method: Any, *args: object) -> T:
     try:
         async with asyncio.timeout(RESPONSE_TIMEOUT_S):
             # Shielded, because Ray reports an error if the future of a response was cancelled.
-            return msgpack.decode(await asyncio.shield(method.remote(*args)), type=kind)
+            return msgpack.decode(await await_shielded(method.remote(*args)), type=kind)
     except Exception as error:
         raise _Lost(type(error).__name__) from None  # the error's message may quote an input

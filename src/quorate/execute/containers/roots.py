@@ -45,6 +45,7 @@ from quorate.execute.packages.tree_cache import TreeCache
 from quorate.execute.sandbox.command import JailHandles
 from quorate.execute.sandbox.messages import ImageUnpacked, UnpackImage
 from quorate.execute.sandbox.supervisors import JailSupervisors
+from quorate.execute.waiting import await_shielded
 from quorate.execute.worker_jail import NOBODY, machine_name
 from quorate.files.file_formatting import file_size
 from quorate.files.user_notes import ProgressNote
@@ -126,7 +127,7 @@ class ImageRoots:
         has_begun = asyncio.Event()
         making = asyncio.create_task(self._make_in_turn(name, task, has_begun))
         try:
-            return await asyncio.shield(making)
+            return await await_shielded(making)
         except asyncio.CancelledError:
             if not has_begun.is_set() or len(self._unattended) >= UNATTENDED_MAX:
                 making.cancel()

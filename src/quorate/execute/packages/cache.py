@@ -24,6 +24,7 @@ from typing import TypeVar
 import msgspec
 
 from quorate.errors import DISK_FULL_CODES, DiskFull, InvalidField, WorldError
+from quorate.execute.waiting import await_shielded
 from quorate.files.shared_folders import is_of_other_machine, mark_of_machine
 from quorate.model.units import MIB
 
@@ -223,12 +224,11 @@ async def in_thread(work: Callable[[], Made]) -> Made:
     """Run `work` in a thread. Wait for it even if cancelled, so it cannot outlive the caller's directory lock."""
     done = asyncio.get_running_loop().run_in_executor(None, work)
     try:
-        return await asyncio.shield(done)
+        return await await_shielded(done)
     finally:
         while not done.done():
             with contextlib.suppress(asyncio.CancelledError):
                 await asyncio.wait([done])
-        done.exception()  # otherwise asyncio logs an error that a cancelled caller never retrieved
 
 
 async def for_each(items: Iterable[Made], work: Callable[[Made], Awaitable[object]], at_once: int) -> None:

@@ -38,6 +38,7 @@ from quorate.execute.pool.placement import PoolSettings, Speeds, pick, shortfall
 from quorate.execute.pool.precompile import Installed, Preparations
 from quorate.execute.pool.task_frames import feed
 from quorate.execute.pool.worker_count import slots_default
+from quorate.execute.waiting import await_shielded
 from quorate.execute.wasm.code_cache import ArtefactStore, PreparedFiles
 from quorate.model.runs.trap import RunStatus
 from quorate.model.units import MIB
@@ -109,7 +110,7 @@ class WorkerPool:
             self._queue.append(booking)
             self._dispatch()
         try:
-            return await asyncio.shield(booking.outcome)
+            return await await_shielded(booking.outcome)
         except asyncio.CancelledError:
             await self.cancel(task.id)
             raise

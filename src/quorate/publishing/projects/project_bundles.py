@@ -32,12 +32,12 @@ from quorate.client.local.run_errors import error_of
 from quorate.client.records.clock_and_seed_check import describe_known_seed
 from quorate.client.records.run_record_check import RunRecord
 from quorate.crypto.digests import digest
-from quorate.execute.blocking import run_blocking
 from quorate.execute.native.edition_starter import settings_of
 from quorate.execute.native.engine import NativeScripts
 from quorate.execute.native.local_files import require_unchanged
 from quorate.execute.native.step_chain import JobTree, find_array, list_outputs, with_tree
 from quorate.execute.sandbox.backend import TRACER
+from quorate.execute.waiting import run_blocking
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
 from quorate.files.project_files import SAVED_COMMAND_FILE

@@ -45,7 +45,6 @@ from quorate.client.results.large_files import FolderSource, LargeContent, RunFo
 from quorate.client.run_loop import run_until_complete
 from quorate.environments.conda.c_libraries import C_SUFFIXES
 from quorate.errors import ContradictoryOptions, Options
-from quorate.execute.blocking import run_blocking
 from quorate.execute.engine import Execution, Glimpse, Tail, Task
 from quorate.execute.native.array_elements import move_path
 from quorate.execute.native.edition_starter import settings_of
@@ -54,6 +53,7 @@ from quorate.execute.native.local_files import require_unchanged
 from quorate.execute.native.program import lock_of
 from quorate.execute.native.step_chain import JobTree, StepChain, list_outputs, list_recorded, read_tree, with_tree
 from quorate.execute.packages.cache import for_each
+from quorate.execute.waiting import run_blocking
 from quorate.files.file_formatting import plural, printable, some
 from quorate.files.job_paths import name_of
 from quorate.files.user_notes import ImportantNote, WaitingNote

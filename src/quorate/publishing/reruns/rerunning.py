@@ -31,10 +31,10 @@ from quorate.client.results.large_files import ResultFiles, list_contents
 from quorate.client.results.result_files import SavedFile, save_files
 from quorate.client.wall_clock import now_ms
 from quorate.errors import InvalidField
-from quorate.execute.blocking import run_blocking
 from quorate.execute.native import step_chain
 from quorate.execute.native.package_builds import BuildNote
 from quorate.execute.sandbox.backend import MACHINE, TRACER, VARIABLE, choose_own_backend
+from quorate.execute.waiting import run_blocking
 from quorate.files.file_formatting import file_size, plural, printable, some
 from quorate.files.job_paths import name_of
 from quorate.files.project_files import LOCK_FILE, SAVED_COMMAND_FILE

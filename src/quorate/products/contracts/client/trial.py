@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from quorate.client.local.local_run import pool_settings
 from quorate.errors import JobFailed
-from quorate.execute.blocking import run_blocking
 from quorate.execute.contract_declaration import contract_of
 from quorate.execute.contracts.outcomes import arguments_value, balances_of, world_of
 from quorate.execute.engine import CONTRACT, FULL, Limits, Task
 from quorate.execute.pool.pool import WorkerPool
+from quorate.execute.waiting import run_blocking
 from quorate.language.host import DEPOSIT_ID, Call, Context
 from quorate.language.state import ContractState
 from quorate.model.contracts.contract import Contract
