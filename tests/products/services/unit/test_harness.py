@@ -25,14 +25,14 @@ pytestmark = pytest.mark.slow
 
 
 FLASK = """
-import asyncio, json, logging, os, random, secrets, socket, sqlite3, ssl, sys
+import asyncio, itertools, json, logging, os, random, secrets, socket, sqlite3, ssl, sys
 from pathlib import Path
 from distutils.version import LooseVersion, StrictVersion
 assert StrictVersion("2.10") == StrictVersion("2.10.0") > StrictVersion("2.9.1")
 assert LooseVersion("3.2") < LooseVersion("10")
 from flask import Flask, current_app, request
 app, key = Flask(__name__), secrets.token_hex()
-todos, count, page_cache = {"open": []}, 0, {}
+todos, count, page_cache, ids = {"open": []}, 0, {}, itertools.count(1)
 os.makedirs("instance/uploads", exist_ok=True)
 logging.basicConfig(filename="app.log", filemode="w", format="%(message)s")
 db, memory, scratch = map(sqlite3.connect, ("a.db", ":memory:", "/tmp/a.db"))
@@ -208,9 +208,16 @@ async def test_a_request_sees_what_came_before(flask: Service, steps: list, expe
     assert end.reply.body.decode() == expected
 
 
-async def test_only_a_generator_with_a_seed_repeats(flask: Service) -> None:
-    for name, count in {"random": 2, "dice": 2, "loaded_dice": 1}.items():
-        assert len({float(await flask.value(f"{name}.random()", number)) for number in (1, 2, 1)}) == count
+async def test_each_request_gets_its_own_random_numbers(flask: Service) -> None:
+    for name in ("random", "dice"):
+        assert len({float(await flask.value(f"{name}.random()", number)) for number in (1, 2, 1)}) == 2
+
+
+async def test_a_request_that_advances_an_iterator_fails_even_if_it_saves_data(flask: Service) -> None:
+    state = flask.state
+    for name, item in (("ids", "next(ids)"), ("loaded_dice", "loaded_dice.random()")):
+        assert f"QUORATE_FORGET=app.{name}" in await flask.value(f"add({item})")
+    assert flask.state == state
 
 
 async def test_a_visitor_sees_neither_tables_nor_the_text_of_an_error(flask: Service) -> None:

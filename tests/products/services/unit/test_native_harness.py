@@ -36,6 +36,7 @@ KEY = secrets.token_hex()
 MOTTO = pathlib.Path("motto").read_text() if os.path.exists("motto") else "none"
 hits, generator, pool = [], random.Random(), ThreadPoolExecutor(3)
 pool.submit(time.time).result()
+turns = (name for name in "ab")
 poll = {"__name__": "library"}
 exec("import time\\ndef run():\\n    while True: time.sleep(0.001)", poll)
 threading.Thread(target=poll["run"], daemon=True).start()
@@ -80,6 +81,7 @@ VIEWS = {
     "/motto": lambda: threading.Thread(target=later).start(),
     "/name": lambda: [db.execute("insert into names values ('ada')").rowcount, db.commit()],
     "/hit": lambda: hits.append(1),
+    "/turn": lambda: pathlib.Path("turn").write_text(next(turns)),
     "/memory": lambda: [memory.execute("insert into t values (1)").rowcount, memory.commit()],
     "/uncommitted": lambda: db.execute("insert into boots values (1)").rowcount,
     "/lazy": fill_lazily,
@@ -321,6 +323,7 @@ def test_an_import_writes_once_keeps_its_key_and_is_never_stale(wsgi: Members) -
     ("path", "said"),
     [
         ("/hit", b"the variable app.hits"),
+        ("/turn", b"generator app.turns"),
         ("/memory", b"the database :memory:"),
         ("/lazy", b"the database :memory:"),
         ("/uncommitted", b"without a commit"),

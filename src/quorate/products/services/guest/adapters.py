@@ -8,7 +8,7 @@ from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
 
-from . import for_flask_sqlalchemy
+from . import for_flask_sqlalchemy, randomness
 from .event_loop import as_in_thread, wait_for
 
 
@@ -82,6 +82,7 @@ ADAPTERS: dict[str, Callable[[Any], None]] = {
     "django.shortcuts": _django_shortcuts,
     "flask.app": lambda module: setattr(module.Flask, "run", _nothing),
     "flask_sqlalchemy": for_flask_sqlalchemy.adapt,
+    "numpy.random": randomness.watch_numpy,
     "quart.app": lambda module: setattr(module.Quart, "run", _nothing),
     "uvicorn": lambda module: setattr(module, "run", _nothing),
     "waitress": lambda module: setattr(module, "serve", _nothing),

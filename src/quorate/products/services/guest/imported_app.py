@@ -87,6 +87,7 @@ class ImportedApp:
         is_outdated = bool(self.inputs) and may_differ and self.present_inputs() != self.inputs
         if not (changes := self.variables.changes()):
             return is_outdated
+        refuse_advanced(changes)
         databases = use.databases | self.files.database_paths
         has_written_rows = any(map(file_use.is_changed, databases))
         if is_outdated or written & self.use.read or (has_written_rows and self.use.has_read_rows):
@@ -96,6 +97,13 @@ class ImportedApp:
         for change in changes:
             _report(change, is_only_copy=is_only_copy, may_be_loaded=bool(databases or use.read))
         return False
+
+
+def refuse_advanced(changes: list[Change]) -> None:
+    """Whatever else the request has saved, the next one would get the same item, even after a new import."""
+    for change in changes:
+        if change.how == "advanced":
+            _refuse(change.name, "the iterator or random generator")
 
 
 def _report(change: Change, *, is_only_copy: bool, may_be_loaded: bool) -> None:

@@ -8,6 +8,7 @@ import os
 import random
 import sys
 import traceback
+import weakref
 from collections import Counter
 from collections.abc import Iterator
 from typing import Any
@@ -18,6 +19,8 @@ _urandom = os.urandom
 _native_seed = random.Random.seed
 _unseeded: dict[int, random.Random] = {}
 """The generators that an import has made without a seed."""
+_seeded: weakref.WeakSet[random.Random] = weakref.WeakSet()
+_unseeded_of_numpy: list[Any] = []
 _RELEASE_SEED = _urandom(32)
 _draws: Counter[str] | None = None
 """During an import: by line of the project. So a line that runs only on an empty state does not shift the others."""
@@ -35,6 +38,43 @@ def seed() -> None:
         _native_seed(generator, random.getrandbits(256))
     if "numpy.random" in sys.modules:
         sys.modules["numpy.random"].seed(random.getrandbits(32))
+    seed_numpy()
+
+
+def seed_numpy() -> None:
+    """Seed the generators of NumPy that were made without a seed."""
+    for generator in _unseeded_of_numpy:
+        generator.bit_generator.state = type(generator.bit_generator)().state
+
+
+def watch_numpy(module: Any) -> None:
+    """Remember each generator that `default_rng` makes without a seed."""
+    make = module.default_rng
+
+    def default_rng(seed: Any = None) -> Any:
+        generator = make(seed)
+        if seed is None:
+            _unseeded_of_numpy.append(generator)
+        return generator
+
+    module.default_rng = default_rng
+
+
+def has_own_seed(value: object) -> bool:
+    """Return whether this is a generator that `seed` leaves alone, so that each request would get the same numbers."""
+    kind = type(value)
+    if issubclass(kind, random.Random):
+        return value in _seeded
+    is_of_numpy = str(kind.__module__).startswith("numpy.random.") and kind.__name__ in ("Generator", "RandomState")
+    return is_of_numpy and value not in (sys.modules["numpy.random"].mtrand._rand, *_unseeded_of_numpy)
+
+
+def read_state(generator: Any) -> object:
+    if isinstance(generator, random.Random):
+        return generator.getstate()
+    import pickle  # NumPy has imported it
+
+    return pickle.dumps(generator)  # its state has arrays, which cannot be compared with ==
 
 
 @contextlib.contextmanager
@@ -50,6 +90,7 @@ def of_import() -> Iterator[None]:
 
 def _seed_generator(self: random.Random, a: Any = None, version: int = 2) -> None:
     _unseeded.pop(id(self), None)
+    (_seeded.discard if a is None else _seeded.add)(self)
     if a is None and _draws is not None:
         _unseeded[id(self)], a = self, int.from_bytes(_draw(32), "big")
     _native_seed(self, a, version)

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from types import CellType, FunctionType, SimpleNamespace
 from typing import Any, NamedTuple
 
+from .iterators import has_position, read_position
 from .loading import is_a, own_modules
 
 ITEMS_MAX = 20_000
@@ -23,7 +24,8 @@ _HOLDERS = (("flask", "Flask"), ("quart", "Quart"), ("starlette.applications", "
 
 
 class Change(NamedTuple):
-    """`how` is "filled" for what was None, a flag or missing, "assigned" for other variables, or "in place"."""
+    """`how` is "filled" for what was None, a flag or missing, "assigned" for other variables, "advanced" for an
+    iterator, or "in place"."""
 
     name: str
     how: str
@@ -42,11 +44,15 @@ class Variables:
         self._places: list[_Place] = []
         self._copies: list[Any] = []
         self._long: list[tuple[_Place, int]] = []
+        self._iterators: list[tuple[_Place, object]] = []
         room = ITEMS_MAX
         for place in self._walk():
             value = place.value
             if room <= 0:
                 break
+            if has_position(value):
+                self._iterators.append((place, read_position(value)))
+                room -= 1
             if not (place.has_variables or issubclass(type(value), (*_MUTABLE, CellType))):
                 continue
             size = 1 if type(value) is CellType else len(value)
@@ -65,6 +71,8 @@ class Variables:
     def changes(self) -> list[Change]:
         """Without caches, and what QUORATE_FORGET names."""
         found = [Change(place.name, "in place") for place, size in self._long if len(place.value) != size]
+        advanced = (place for place, position in self._iterators if read_position(place.value) != position)
+        found += [Change(place.name, "advanced") for place in advanced]
         if not _equal(self._values, self._copies):
             for place, copy in zip(self._places, self._copies):
                 if not _equal(place.value, copy):

@@ -115,6 +115,7 @@ class ImportedApp:
     def _check_variables(self, use: file_use.FileUse, method: str) -> None:
         if not (changes := late_changes.add_changes(self._variables.changes())):
             return
+        shared.refuse_advanced(changes)
         if use.written & self.use.read or self.inputs.have_changed():
             return  # the app has saved what it has loaded, so the next import has it
         has_written_rows = bool(use.find_changed_databases()) or any(

@@ -12,9 +12,9 @@ import threading
 from collections.abc import Callable, Iterator
 from typing import Any
 
+from ....guest import randomness
 from ....guest.paths import is_own
 from ....guest.variables import Change, Variables, may_forget
-from . import pins
 
 _ENVIRON_MODULES = ("os", "collections.abc", "_collections_abc")
 _is_serving = False
@@ -77,7 +77,7 @@ def watch_module(name: str, path: str) -> Iterator[None]:
         if state:
             random.setstate(state)
     if state and not any(outer for outer, _ in _imports.stack):
-        pins.seed_numpy()
+        randomness.seed_numpy()
         _imported.append(Variables({}))
 
 

@@ -17,16 +17,15 @@ from typing import Any
 from ....guest import for_django, migration
 from ....guest.adapters import ADAPTERS as WASM_ADAPTERS
 from ....guest.paths import PACKAGES, PROJECT, is_own
-from . import asgi, late_changes, network, pins, processes, threads
+from . import asgi, late_changes, network, processes, threads
 
 _SERVERS = ("bottle", "flask.app", "quart.app", "uvicorn", "waitress")
 ADAPTERS: dict[str, Callable[[Any], None]] = {
-    **{name: WASM_ADAPTERS[name] for name in _SERVERS},
+    **{name: WASM_ADAPTERS[name] for name in (*_SERVERS, "numpy.random")},
     **dict.fromkeys(("MySQLdb", "mariadb", "psycopg2", "pymssql", "pyodbc"), network.watch_driver),
     "aiosqlite.core": threads.adapt_aiosqlite,
     "anyio.to_thread": threads.adapt_anyio,
     "multiprocessing.pool": processes.watch_pools,
-    "numpy.random": pins.watch_numpy,
     "pymongo": network.refuse_mongodb,
 }
 """Each follows the import of its module."""

@@ -14,8 +14,6 @@ from typing import Any
 from ....guest import randomness
 
 shim: Any = ModuleType("shim")
-_numpy_generators: list[Any] = []
-"""Those that were made without a seed."""
 _connect = sqlite3.connect
 
 
@@ -37,26 +35,6 @@ def seed_generators() -> None:
     randomness.seed()
     # SQLite draws a new seed when it opens a file under another process id, which an old connection never does.
     _connect(f"file:{__file__}?mode=ro", uri=True).close()
-    seed_numpy()
-
-
-def seed_numpy() -> None:
-    """Seed the generators of NumPy that were made without a seed."""
-    for generator in _numpy_generators:
-        generator.bit_generator.state = type(generator.bit_generator)().state
-
-
-def watch_numpy(module: Any) -> None:
-    """Remember each generator that `default_rng` makes without a seed."""
-    make = module.default_rng
-
-    def default_rng(seed: Any = None) -> Any:
-        generator = make(seed)
-        if seed is None:
-            _numpy_generators.append(generator)
-        return generator
-
-    module.default_rng = default_rng
 
 
 def detach_work(function: Callable[..., Any]) -> Callable[..., Any]:
