@@ -77,9 +77,7 @@ class Executor(AbstractExecutor):
 
     def _say(self, note: str, topic: str = "") -> None:
         """Print a note, unless it or another on its topic has been printed."""
-        # As with Apptainer, a rule never runs through an entry point, so that is no news. Only its text
-        # identifies that note.
-        if note and (topic or note) not in self._said and "use_entrypoint" not in note:
+        if note and (topic or note) not in self._said:
             self._said.add(topic or note)
             self.logger.warning(f"quorate: {note}")
 

@@ -55,7 +55,8 @@ class ImageRecords:
         not depend on a registry or an archive."""
         shares = self._settings.share_private_image
         try:
-            draft = quorate.Job.container(image, [shell], share_private_image=shares, note=logger.debug).build()
+            builder = quorate.Job.container(image, entrypoint=shell, share_private_image=shares, note=logger.debug)
+            draft = builder.build()
         except quorate.QuorateError as error:
             logger.warning(f"quorate: the outputs of {image} stay, although it may have changed: {error.message}")
             return set()

@@ -125,6 +125,7 @@ class Runner:
         builder = quorate.Job.container(
             step.image,
             [step.shell, "-s"],
+            entrypoint="",  # as with `apptainer exec`, which Snakemake uses
             files=files,
             data=[self.compute.data(name) for name in data],
             env=step.environment,

@@ -73,7 +73,7 @@ OPTIONS = shlex.split(
     skip-rows=2 where=debt!=1 footnotes=ignore hidden=keep uneven=keep places=1 range=debt=0,9000 categories=a=no,yes
     secret=limit=1 file=a.txt dir=folder data=folder env=A=1 name=March runtime=native runtime=python cores=1 cores=2
     then=later.py as-of=2024-03-01 nearest-versions python-version=3.12 packages-from=packages.in package=six
-    render-to=html octave container=tool.tar use-entrypoint without=clock send-needed skip-missing fetch fetch-private
+    render-to=html octave container=tool.tar entrypoint=sh without=clock send-needed skip-missing fetch fetch-private
     seed=0 seed=7 input=a.txt array=a.txt input-type=text/plain output-type=text/plain privacy=sealed privacy=none
     privacy=enclave privacy=shares privacy=split operators=a,b,c anonymous metadata=plain metadata=padded public
     repeatable same-processor replication=1 replication=3 proof=quorum proof=trust proof=stark proof=confirm

@@ -56,7 +56,8 @@ def _run(order: Order, tree: Path, output: OutputOptions) -> int:
         shutil.rmtree(tree.parent / "spool", ignore_errors=True)
     ProjectRecord().import_own_files(order.own_files)
     try:
-        return run_steps(order.words, options, wanted, output, ProjectChoices(order.clock_ms, place=place))
+        choices = ProjectChoices(order.clock_ms, place=place, user_variables=order.variables)
+        return run_steps(order.words, options, wanted, output, choices)
     finally:
         (tree / messages.OWN_FILES).write_bytes(ProjectRecord().export_own_files())
         # The lock file is not returned. The user's machine updates its own lock file, and decides what is private.

@@ -10,7 +10,7 @@ from quorate.cli.options.help_pages import epilogue
 from quorate.cli.terminal import render
 from quorate.files.file_formatting import some
 from quorate.files.operating_system import relative_path
-from quorate.files.undo import restore_last_files
+from quorate.files.undo import locate_undo_folder, restore_last_files
 
 app = App(name="undo", help_epilogue=epilogue("quorate undo", errors.UnreadableFile, errors.WorldError))
 
@@ -20,7 +20,8 @@ def undo(*, output: OutputOptions = PLAIN) -> None:
     """Put back the files that the last result has replaced.
 
     Run it in the directory in which you ran the command that saved the result. Repeat it to go further back. The newer
-    versions are kept in your cache until later results need the room. Files that were new stay where they are.
+    versions are kept in your cache until later results need the room. One that you have edited gets a number, as in
+    report.1.csv. Files that were new stay where they are.
     """
     try:
         restored = restore_last_files()
@@ -36,5 +37,8 @@ def undo(*, output: OutputOptions = PLAIN) -> None:
         render.say_json({"files": [{"place": name, "newer": new} for name, new in zip(names, displaced, strict=True)]})
         return
     render.note_field("restored", some(names))
-    if kept := [path for path in displaced if path]:
-        render.note_field("kept", f"what was there, in {os.path.commonpath(kept)}")
+    kept = [file.displaced for file in restored if file.displaced]
+    if cached := [path for path in kept if path.is_relative_to(locate_undo_folder())]:
+        render.note_field("kept", f"what was there, in {os.path.commonpath(cached)}")
+    if edited := [relative_path(path, os.getcwd()) for path in kept if not path.is_relative_to(locate_undo_folder())]:
+        render.note_field("kept", f"your later changes, in {some(edited)}")

@@ -42,6 +42,7 @@ from quorate.api.endpoints import (
 from quorate.api.endpoints.jobs import AGREEING_JOBS_MAX, release_result
 from quorate.client import wall_clock
 from quorate.client.checks.draw_verifier import DrawVerifier
+from quorate.client.data.source_changes import find_current_set
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import (
     Fitted,
@@ -1069,16 +1070,18 @@ class Client(ProductNamespaces):
         """
         await self.api.ask(release_result, _parse_job_name(job))
 
-    async def data(self, name: str) -> DataSet:
+    async def data(self, name: str, *, allow: Sequence[str] = ()) -> DataSet:
         """Return a data set, including its key, for use in the workspace of a job.
 
         Args:
             name: The name of the data set.
+            allow: With "old-data", accept a set whose files you have changed since you added it.
 
         Raises:
+            InvalidField: The files from which you added the set have changed.
             UnknownData: You have no data set of this name.
         """
-        return self._keyring.data(name).data
+        return await asyncio.to_thread(find_current_set, self._keyring, name, allow)
 
     async def take_data(self, grant: str, name: str) -> DataView:
         """Accept a data set that somebody has granted to you, so that your jobs can use it.

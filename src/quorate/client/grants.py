@@ -8,10 +8,9 @@ from typing import get_args
 from quorate.access.grants import check_grantee
 from quorate.api import endpoints
 from quorate.api.endpoints import grants
-from quorate.api.endpoints.registry import HEX
 from quorate.client.blocking_methods import Blocking, blocking
 from quorate.client.drafting.contract_calls import function_named
-from quorate.client.keys.granted_data import wrapped_data
+from quorate.client.keys.granted_data import require_grant_id, wrapped_data
 from quorate.client.keys.job_keys import KeyFinder, grantee_of, wrapped_for
 from quorate.client.keys.sealing import Parties
 from quorate.client.recovery.key_check import require_keys_of
@@ -159,13 +158,6 @@ class GrantsClient:
         """
         require_grant_id(grant)
         return await self._ask(grants.remove_grant, grants.GrantName(grant))
-
-
-def require_grant_id(grant: str) -> None:
-    if not HEX.fullmatch(grant):
-        raise InvalidField(
-            f"{grant[:80]!r} is not a grant id", field="grant", limit="0-9a-f", fix="look it up with quorate grant list"
-        )
 
 
 class BlockingGrants(Blocking[GrantsClient]):

@@ -25,7 +25,7 @@ from quorate.client.user_text.typed_numbers import whole_number
 from quorate.errors import ContradictoryOptions, InvalidField, MissingPackage, PolicyRefused, QuorateError
 from quorate.files.disk_names import require_plain_names
 from quorate.model.buying import NOW
-from quorate.model.demands import KNOWN_SEED, ProofMethod
+from quorate.model.demands import ProofMethod
 from quorate.model.runs.workspace import path_problem
 from quorate.model.units import MIB
 from quorate.privacy.tier import Tier
@@ -174,7 +174,7 @@ def _read_request(form: Form, folder: Path) -> RunRequest:
         environment=dict(map(_parse_variable, form.texts("env"))),
         runtime=form.text("runtime"),
         seed=form.number("seed"),
-        allows_known_seed=form.text("allow") == KNOWN_SEED,
+        allow=[form.text("allow")],
         public=not tier.wraps_keys,
         limits=AskedLimits(**limits),
         is_uploaded=True,

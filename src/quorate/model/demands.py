@@ -33,7 +33,15 @@ DATA_RANGE = "data-range"
 """With this word, the public plan of a job on secret shares has ranges and decimal places that follow from the data."""
 KNOWN_SEED = "known-seed"
 """With this word, numbers that should be secret may come from a seed that others know or can guess."""
-CLIENT_WORDS = (CUT_TEXT, RAY, DATA_RANGE, KNOWN_SEED)
+OLD_DATA = "old-data"
+"""With this word, a job may read a data set whose files have changed since it was added."""
+UNSENT_VARIABLES = "unsent-variables"
+"""With this word, a script may look in vain for an environment variable that the user has set."""
+NO_NETWORK = "no-network"
+"""With this word, the result of a script counts although it has tried to reach the network."""
+SCRIPT_WORDS = (KNOWN_SEED, OLD_DATA, UNSENT_VARIABLES, NO_NETWORK)
+"""The words for `allow` that concern a script wherever it runs."""
+CLIENT_WORDS = (CUT_TEXT, RAY, DATA_RANGE, *SCRIPT_WORDS)
 """The words for `allow` that only the client acts on. They enter neither a signed job nor a draft's fingerprint."""
 MEASUREMENTS_MAX = 16
 SIMULATED = "sim-"

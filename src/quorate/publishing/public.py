@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, TypeAlias, cast, get_args
 from quorate.errors import InvalidField
 from quorate.files.local_paths import require_local
 from quorate.files.user_notes import StatusNote
-from quorate.model.demands import KNOWN_SEED
 
 if TYPE_CHECKING:
     from quorate.bundle.verify import BundleCheck
@@ -138,7 +137,7 @@ def make_bundle(
     request, choices = _make_recipe([os.fspath(script), *arguments], options, stdin, notes, has_new_clock=new_clock)
     allowed = _list_names("allow", allow)
     _require_no_secret(request, allowed)
-    request = dataclasses.replace(request, allows_known_seed=KNOWN_SEED in allowed)
+    request = dataclasses.replace(request, allow=(*request.allow, *allowed))
     withheld = _list_names("withhold", withhold)
     disclosed = _list_names("disclose", disclose)
     save_before_run(withheld, notes)

@@ -84,6 +84,7 @@ def make_recipe(command: SavedCommand, purpose: Purpose, *, is_own: bool) -> Run
         needed=needed,
         fetch="anywhere" if command.fetch_private else "internet" if command.fetch else "",
         seed=command.seed,
+        allow=command.allow,
         is_project=purpose == "project",
         versions=_choose_versions(command),
     )

@@ -11,7 +11,7 @@ import os
 import re
 from datetime import datetime
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, Literal
 
 import msgspec
 
@@ -26,6 +26,8 @@ _LINE_CHARACTERS_MAX = 100
 _CLOCK_YEARS = range(1971, 2262)
 """In any time zone, a time in these years fits into a positive 64-bit count of nanoseconds."""
 _REPAIR = "correct quorate.toml, or remove it and save the command again with quorate run --save PROGRAM"
+SavedWord = Literal["no-network", "unsent-variables"]
+"""The words of --allow that hold for every run of a script. The others are decided anew each time."""
 
 
 class SavedCommand(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, rename="kebab"):
@@ -47,6 +49,7 @@ class SavedCommand(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     without: tuple[str, ...] = ()
     send_needed: bool = False
     skip_missing: bool = False
+    allow: tuple[SavedWord, ...] = ()
     fetch: bool = False
     fetch_private: bool = False
     runtime: str = ""

@@ -38,14 +38,14 @@ class RunRequest:
     same_processor: bool = False
     """For a native script: whether all providers must have processors from the same manufacturer."""
     container: bool = False
-    """Whether `program` is an image: a saved one, or its name in a registry. `arguments` are then the whole command if
-    they begin with a program, and otherwise go to the image's entry point. Without them, its own command runs."""
+    """Whether `program` is an image: a saved one, or its name in a registry. As in Docker, `arguments` then go to
+    the image's entry point in place of its own command."""
     share_private_image: bool = False
     """Whether providers may read an image that its registry gives only to users who have logged in."""
-    use_entrypoint: bool = False
-    """Whether `arguments` go to the image's entry point even if they begin with a program, as in Docker."""
+    entrypoint: str | None = None
+    """The program that replaces the image's entry point and its own command. If it is empty, `arguments` name one."""
     entrypoint_files: Sequence[Named] = ()
-    """Files that are sent only if `arguments` go to the entry point, because the first of them is then no program."""
+    """Files that are sent only if `arguments` go to an entry point, because the first of them is then no program."""
     repeatable: bool = False
     """Whether the user declares that every run of the container writes the same bytes, so that providers can vote."""
     vote_on: Sequence[str] = ()
@@ -88,8 +88,12 @@ class RunRequest:
     """Files with the download responses that earlier runs lacked, by path in the job."""
     seed: int | None = None
     """The seed of the random numbers that the user has named. Without one, each job gets a fresh seed."""
-    allows_known_seed: bool = False
-    """Whether numbers that should be secret may come from a seed that others know or can guess."""
+    allow: Collection[str] = ()
+    """The weaknesses that the user accepts by name. Drafting acts on those in `SCRIPT_WORDS`."""
+    takes_variables: bool = False
+    """Whether the script gets the user's variables that it reads. Only a run that nobody else sees may have that."""
+    user_variables: Sequence[str] | None = None
+    """The names from `list_settings`, if this process has not got the user's environment, as on a host."""
     time_zone: str | None = None
     """For a project: the time zone to use instead of the local one, unless the variable TZ is given."""
     hidden_seed: int | None = field(default=None, repr=False)

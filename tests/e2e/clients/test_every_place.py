@@ -86,9 +86,9 @@ def test_a_run_that_is_no_project_run_ignores_the_saved_seed(author):
 def test_a_saved_option_that_cannot_be_used_does_not_stop_a_named_program(author, monkeypatch, option):
     monkeypatch.setenv("PRIVATE", "value")
     write({"a.py": "import os; print(os.getenv('PRIVATE'))", "quorate.toml": f'program = "a.py"\n{option}'})
-    done = author.publish("a.py")
+    done = author.publish("--allow unsent-variables a.py")
     assert (done.out, "only the seed and the clock" in done.err) == ("None\n", True)
-    assert quorate.make_bundle("a.py", BUNDLE).stdout == b"None\n"
+    assert quorate.make_bundle("a.py", BUNDLE, allow=["unsent-variables"]).stdout == b"None\n"
 
 
 def test_a_new_clock_from_python_is_saved(author):

@@ -9,6 +9,7 @@ from tests.support.programs.scripts import write
 from quorate.files.user_cache import cache_folder
 from quorate.publishing import project_view
 from quorate.publishing.projects import missed_lookups
+from quorate.scripts.settings import user_variables
 
 pytestmark = pytest.mark.slow
 
@@ -45,7 +46,7 @@ def test_variables_and_paths_that_only_the_author_has_are_named_without_values(a
     monkeypatch.setenv("HOME", str(tmp_path / "home"))
     write({"a.py": LOOKUPS, "../home/.aws/config": "", "../home/.cache/entry": ""})
 
-    told = " ".join(author.publish("--env STUDY_SENT a.py").err.split())
+    told = " ".join(author.publish("--allow unsent-variables --env STUDY_SENT a.py").err.split())
 
     warnings = read_warnings(author)
     assert "/usr/share/doc, ~/.aws/config, which you have" in told
@@ -72,17 +73,28 @@ def test_readers_get_only_a_count_if_a_name_may_come_from_withheld_data(author):
 def test_with_withheld_data_the_variables_of_a_shell_script_are_counted_too(author):
     write({"run.sh": 'read -r key < key.txt\necho "${STUDY_MODE:-plain}"', "key.txt": "7\n"})
 
-    assert "the variable STUDY_MODE" in author.publish("--withhold key.txt --disclose stdout run.sh").err
+    line = "--withhold key.txt --disclose stdout run.sh"
+    author.refuse(line, "--env STUDY_MODE")
+    assert "the variable STUDY_MODE" in author.publish(f"--allow unsent-variables {line}").err
 
     warnings = read_warnings(author)
     assert "the script uses 1 variable, which" in warnings
     assert "STUDY_MODE" not in warnings
 
 
+def test_a_project_saves_that_its_script_runs_without_a_variable(author, monkeypatch):
+    monkeypatch.setenv("STUDY_MODE", "fast")
+    monkeypatch.setenv("NAME", "laptop")
+    write({"run.sh": 'for NAME in a; do echo "$NAME ${STUDY_MODE:-slow}"; done'})
+    assert "variable STUDY_MODE, which" in " ".join(author.attempt("run --save run.sh").err.split())
+    author.run("run --save --allow unsent-variables run.sh")
+    assert author.run().out == "a slow\n"
+
+
 def test_settings_that_only_resemble_harmless_ones_are_reported():
     settings = ["TERMINATION_TOL", "TERMS_FILE", "COLORADO_DATA", "COLOR_THRESHOLD", "LESSON_ID", "INCOME_PROXY"]
     usual = ["TERM", "NO_COLOR", "LESSOPEN", "https_proxy"]
-    assert list(filter(missed_lookups._HARMLESS_VARIABLES.fullmatch, settings + usual)) == usual
+    assert list(filter(user_variables._HARMLESS.fullmatch, settings + usual)) == usual
     assert list(filter(missed_lookups._HARMLESS_PATHS.fullmatch, ["/tmp/params.json", "/tmp"])) == ["/tmp"]
 
 
@@ -99,7 +111,7 @@ def test_conda_prefix_leads_to_the_packages_of_the_job(author):
 def test_readers_get_only_the_number_of_variables_with_secret_names(author, monkeypatch):
     monkeypatch.setenv("CLINIC_TOKEN", "confidential")
     write({"a.py": 'import os\nprint(os.getenv("CLINIC" + "_TOKEN"), os.getenv("STUDY_MODE"))'})
-    assert "CLINIC_TOKEN" in author.publish("a.py").err
+    assert "CLINIC_TOKEN" in author.publish("--allow unsent-variables a.py").err
     assert "the variable STUDY_MODE and 1 other variable, which" in read_warnings(author)
     assert not any(b"CLINIC_TOKEN" in content for content in read_bundle().values())
 

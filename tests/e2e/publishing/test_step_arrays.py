@@ -1,6 +1,7 @@
 """--seeds and --each run the first step many times, and give one bundle."""
 
 import json
+import os
 from pathlib import Path
 
 import pytest
@@ -38,9 +39,11 @@ def test_an_element_draws_the_numbers_of_its_seed_and_a_later_step_sees_only_thi
     assert "has its own seed" in author.ask_reader("rerun", "--seed 1").err
     done = author.run("run --seeds 2-3 sim.py --then sum.py")
     assert (done.out, read_field(done, "skipped")) == ("2\n", "1 element of sim.py: unchanged")
+    assert sorted(os.listdir("elements")) == ["2", "3", "9"]
+    assert "not from this run: elements/9/r" in done.err
+    author.run("undo")
     write({"alone.py": "import random; print(random.random(), end='')"})
     assert author.run("run --here --runtime native --seed 7 alone.py").out == Path("elements/7/r").read_text()
-    assert "not from this run: elements/1/r" in done.err
     monkeypatch.setattr(NativeScripts, "is_own", False)
     monkeypatch.setattr(StepChain, "prepare_together", lambda *_: pytest.fail("a provider runs the elements in turn"))
     author.require_same_rerun()

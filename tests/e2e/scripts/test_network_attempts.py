@@ -97,7 +97,7 @@ def test_a_function_that_hides_a_failed_connection_raises() -> None:
         except Exception:
             return False
 
-    with socket.create_server(("127.0.0.1", 0)) as server, pytest.raises(UnsentFiles, match="skip_missing=True"):
+    with socket.create_server(("127.0.0.1", 0)) as server, pytest.raises(UnsentFiles, match="no-network"):
         quorate.job(runtime="python-small")(is_up).here(server.getsockname()[1])
 
 

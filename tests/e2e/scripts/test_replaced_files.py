@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shlex
 from pathlib import Path
 
@@ -66,16 +67,58 @@ def test_providers_replace_a_script_only_with_out(typed, option):
     assert Path("tool.sh").read_text() == "theirs"
 
 
+GENERATOR = """
+import os
+os.makedirs(".cache", exist_ok=True)
+for name in ("tables.py", ".RData", ".cache/a", "n.txt", "HEAD")[:int(input())]:
+    open(name, "w").write("new")
+"""
+
+
+def test_generated_code_from_providers_fails_the_command_after_the_rest_is_saved(typed):
+    write({"job.py": GENERATOR, "count": "4"})
+    message = " ".join(typed("run --runtime python-small --input count job.py", is_refused=True).err.split())
+    assert sorted(os.listdir()) == ["count", "job.py", "n.txt"]
+    write({"other.py": "print(1)"})
+    typed("run --runtime python-small other.py")
+    typed(re.search(r"fix: type quorate (result \w+ --out NEW_DIRECTORY)", message)[1])
+    assert sorted(os.listdir("NEW_DIRECTORY")) == [".RData", ".cache", "n.txt", "tables.py"]
+
+
+def test_a_run_on_this_machine_saves_generated_code_but_nothing_for_git(typed):
+    write({"job.py": GENERATOR, "count": "4", "tables.py": "old"})
+    typed("run --runtime python-small --here --input count job.py")
+    assert [Path(name).read_text() for name in ("tables.py", ".RData", ".cache/a")] == ["new"] * 3
+    write({"count": "5"})
+    typed("run --runtime python-small --here --input count job.py", is_refused=True)
+    assert not os.path.exists("HEAD")
+
+
 @PLACES
-def test_a_generated_module_that_leaves_the_old_one_in_place_fails_the_command(typed, run):
-    write({"job.py": "open('tables.py', 'w').write('new'); open('.cache', 'w').write('new')", ".cache": "old"})
-    assert "left out" in typed(f"{run} job.py").err
-    write({"tables.py": "old"})
-    is_here = "--here" in run
-    advice = "a new run with" if is_here else "quorate result"
-    assert f"fix: {advice} --out NEW_DIRECTORY" in " ".join(typed(f"{run} job.py", is_refused=True).err.split())
-    typed(f"{run} --out new job.py" if is_here else "result --out new")
-    assert [Path(name).read_text() for name in ("tables.py", "new/tables.py")] == ["old", "new"]
+def test_a_replaced_file_keeps_its_mode_and_a_link_is_not_replaced(typed, run):
+    write({"job.py": "import sys; open(sys.argv[1], 'w').write('new')", "shared.csv": "old", "target": "old"})
+    os.chmod("shared.csv", 0o664)
+    typed(f"{run} job.py shared.csv")
+    assert (Path("shared.csv").read_text(), os.stat("shared.csv").st_mode & 0o777) == ("new", 0o664)
+    os.symlink("target", "latest")
+    typed(f"{run} job.py latest", is_refused=True)
+    assert (os.readlink("latest"), Path("target").read_text(), Path("latest.1").read_text()) == ("target", "old", "new")
+
+
+def test_results_of_a_deleted_input_or_an_older_script_leave_the_elements(typed):
+    def list_results():
+        return sorted(path.parent.name for path in Path("elements").glob("*/r"))
+
+    each = "run --runtime python-small --away --each"
+    write({"job.py": "open('r', 'w').write('1')", **dict.fromkeys(("a.in", "b.in", "c.in", "d.in"), "x")})
+    typed(f"{each} '*.in' job.py")
+    os.remove("a.in")
+    typed(f"{each} b.in --memory-mib 200 job.py")
+    assert (list_results(), os.path.exists("elements/a")) == (["b", "c", "d"], False)
+    write({"job.py": "open('r', 'w').write('2')", "elements/d/r": "edited"})
+    assert ".outdated-elements" in typed(f"{each} b.in job.py").err
+    assert list_results() == ["b", "d"]
+    assert sorted(path.parent.name for path in Path(".outdated-elements").glob("*/*/r")) == ["a", "c"]
 
 
 @PLACES

@@ -138,7 +138,7 @@ os.getenv("RATE"), os.getenv("NOT_SET_ANYWHERE")
 for name in (None, "C", "", "de_DE"):
     locale.setlocale(locale.LC_ALL, name)"""
     write({"job.py": source})
-    variables, locales = RunRecord(None, [run_script("job.py")[0]]).notes()
+    variables, locales = RunRecord(None, [run_script("job.py", allow=["unsent-variables"])[0]]).notes()
     assert "variable RATE, which" in variables
     assert "no locale fr_FR.UTF-8, de_DE:" in locales.replace(" and de_", ", de_")
 

@@ -31,7 +31,7 @@ def test_late_options_go_to_the_script(command: str) -> None:
 
 @pytest.mark.parametrize("command", ["submit", "quote"])
 def test_only_released_options_may_follow_a_container(command: str) -> None:
-    released = [command, "--container", "image.tar", "count", "--use-entrypoint"]
+    released = [command, "--container", "image.tar", "count", "--octave"]
     assert split_arguments(released) == released
     with pytest.raises(WrongUsage, match="--each"):
         split_arguments([*released, "--each", "x"])

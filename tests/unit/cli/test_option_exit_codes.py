@@ -40,9 +40,9 @@ NEED_SECOND_OPTION = """--array-seconds --measurement --price --bid-seconds --ba
 """The record tries one option at a time, but these need --array, --privacy enclave, --buy, --bundle,
 --checkpoint-exit-code or an argument with a column."""
 NEED_OTHER_VALUE = {
-    "job": "--use-entrypoint --storage-mib --dependency",
-    "here": "--use-entrypoint --dependency",
-    "each": "--use-entrypoint --storage-mib --dependency",
+    "job": "--entrypoint --storage-mib --dependency",
+    "here": "--entrypoint --dependency",
+    "each": "--entrypoint --storage-mib --dependency",
     "model": "--file --seed --input --arg",
     "split": "--input-type --samples --storage-mib --profile --wasm",
     "shares-split": "--input-type --samples --storage-mib --profile --wasm --cut",

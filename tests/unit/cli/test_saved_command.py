@@ -117,7 +117,7 @@ def test_quorate_and_the_script_can_each_get_save(quorate, runs) -> None:
         ("run a.py --then b.py --force", "put it before a.py"),
         ("run words.wasm --force", "Unknown option: --force"),
         ("run words.wasm --each *.txt", "put it before words.wasm"),
-        ("run b.py --use-entrypoint", "put it before b.py"),
+        ("run b.py --entrypoint x", "put it before b.py"),
         ("run a.py --privacy shares --save", "Unknown option: --save"),
         ("submit --save a.py", "Unknown option"),
         ("run", "the argument PROGRAM is missing; fix: see quorate run --help; quorate run --save PROGRAM"),

@@ -11,6 +11,7 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 from tests.support.fakes.rival_indexes import NAME, SCRIPT, rival_indexes
+from tests.support.programs.images import entry, layer
 from tests.support.programs.native import native_visible
 
 from quorate import errors
@@ -32,6 +33,7 @@ from quorate.client.drafting.defaults import QUORUM
 from quorate.client.each.file_drafts import digest_settings, find_files
 from quorate.client.each.file_results import open_results
 from quorate.client.results.array_elements import Element
+from quorate.execute.containers.packing import oci_archive
 from quorate.model.runs.workspace import RunInput
 from quorate.model.serialization.codec import decode
 from quorate.verify.patient_odds import REDRAWS_MAX
@@ -162,6 +164,20 @@ def store(batch: Batch, program: str, **options: object) -> BatchOrder:
     order = msgspec.structs.replace(ORDER, directory=os.getcwd(), words=(program,), options=options, settings=settings)
     batch.begin(order, [BatchRun(place, file.name, drafts.names[place]) for place, file in enumerate(drafts.runs)])
     return order
+
+
+@pytest.mark.parametrize(
+    ("stored", "entrypoint", "command"),
+    [({}, "", "sh"), ({}, None, "tool"), ({"use_entrypoint": True}, None, "tool")],
+    ids=["skipped", "guessed", "asked for"],
+)
+def test_a_batch_of_an_earlier_release_keeps_its_entry_point(batch, stored, entrypoint, command):
+    start = {"Entrypoint": ["tool"], "Env": ["PATH=/opt"]}
+    Path("tool.tar").write_bytes(oci_archive([layer(entry("opt/tool"), entry("opt/sh"))], {"config": start}))
+    order = store(batch, "sh", container="tool.tar", entrypoint=entrypoint)
+    Path("a.txt").unlink()
+    drafts = batch_feeder._redraft(batch, msgspec.structs.replace(order, options={"container": "tool.tar", **stored}))
+    assert decode(drafts.draft([2]).input, RunInput).workspace.name == command
 
 
 def test_a_changed_file_stops_only_its_own_run_from_being_drafted(batch):

@@ -111,16 +111,32 @@ def test_equal_calls_of_a_map_draw_different_numbers() -> None:
     assert len(set(draw.map([16, 16]))) == 2
 
 
-def test_no_file_of_a_map_is_lost_in_silence(capsys) -> None:
-    @quorate.job(runtime="python-small", here=True, out=".")
+def test_no_file_of_a_map_is_lost_in_silence() -> None:
+    @quorate.job(runtime="python-small", here=True)
     def write(word):
-        for name in ("word.txt", ".hidden"):
+        for name in ("word.txt", f"{word}.txt"):
             with open(name, "w") as file:
                 file.write(word)
 
-    write.map("ab")
-    assert [Path(place, "word.txt").read_text() for place in "01"] == ["a", "b"]
-    assert "wrote '0/.hidden'" in capsys.readouterr().err
+    with pytest.raises(quorate.FunctionFailed, match=r"different content to word\.txt.*out=") as raised:
+        write.map("ab")
+    assert (raised.value.calls.succeeded(), raised.value.calls.files(1)["word.txt"]) == ({0: None, 1: None}, b"b")
+    with pytest.raises(quorate.FunctionFailed):
+        raised.value.calls.results()
+    assert sorted(path.name for path in Path().glob("*.txt")) == ["a.txt", "b.txt"]
+    write.options(out="new").map("ab")
+    assert [Path("new", place, "word.txt").read_text() for place in "01"] == ["a", "b"]
+
+
+def test_each_call_in_a_loop_replaces_the_file_of_the_last() -> None:
+    @quorate.job(runtime="python-small", here=True)
+    def write(word):
+        with open("word.txt", "w") as file:
+            file.write(word)
+
+    for word in "abc":
+        write(word)
+        assert Path("word.txt").read_text() == word
 
 
 def test_a_retry_keeps_what_has_succeeded() -> None:

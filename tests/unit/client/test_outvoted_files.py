@@ -23,7 +23,9 @@ class Withholder:
 
 @contextlib.contextmanager
 def open_confirmed():
-    drafts = SimpleNamespace(runs=describe_files(["a.txt"]), names=["a"], settings="", packages={}, skips_missing=False)
+    drafts = SimpleNamespace(
+        runs=describe_files(["a.txt"]), names=["a"], code="", settings="", packages={}, skips_missing=False
+    )
     with file_results.open_results(drafts, None) as results:
         results.may_be_outvoted = True
         yield results

@@ -1,6 +1,7 @@
 """Replaced files are kept within limits, and an undo deletes nothing."""
 
 import os
+import shutil
 from pathlib import Path
 
 import pytest
@@ -28,12 +29,13 @@ def list_restored_contents():
     return contents
 
 
-def test_an_edit_after_the_result_survives_the_undo():
+def test_an_edit_after_the_result_survives_the_undo_and_the_cache():
     save(b"old")
     save(b"new")
     Path("a").write_bytes(b"edited")
     (file,) = undo.restore_last_files()
-    assert (Path("a").read_bytes(), file.displaced.read_bytes()) == (b"old", b"edited")
+    shutil.rmtree(undo.locate_undo_folder())
+    assert (Path("a").read_bytes(), file.displaced.name, file.displaced.read_bytes()) == (b"old", "a.1", b"edited")
 
 
 def test_an_undo_leaves_the_results_of_other_directories(monkeypatch):

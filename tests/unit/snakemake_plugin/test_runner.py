@@ -11,9 +11,7 @@ import pytest
 
 pytest.importorskip("snakemake", reason="the plugin needs the extra [snakemake]")
 
-import quorate
 from quorate import errors
-from quorate.execute.containers.packing import layer_of_programs, oci_archive
 from quorate.model.protocols import NEWEST, require_upgraded
 from snakemake_executor_plugin_quorate import ExecutorSettings, executor, results, runner
 from snakemake_executor_plugin_quorate.metadata import read_metadata
@@ -130,15 +128,10 @@ def test_only_a_split_vote_gets_the_advice_for_one(is_split: bool) -> None:
     assert shown == [is_split, is_split, not is_split]
 
 
-def test_the_note_on_a_skipped_entry_point_is_not_printed(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("XDG_CACHE_HOME", str(Path.cwd()))
-    Path("tools.tar").write_bytes(oci_archive([layer_of_programs("bash", "cat")], {"config": {"Entrypoint": ["cat"]}}))
-    notes: list[str] = []
-    quorate.Job.container("tools.tar", ["bash", "-s"], note=notes.append)
-    (skipped,) = [note for note in notes if "entry point is skipped" in note]
+def test_a_note_is_printed_once() -> None:
     printed: list[str] = []
     plugin = SimpleNamespace(_said=set(), logger=SimpleNamespace(warning=printed.append))
-    for note in (skipped, "other", "other"):
+    for note in ("other", "other"):
         executor.Executor._say(plugin, note)
     assert printed == ["quorate: other"]
 

@@ -57,7 +57,8 @@ def list_versions(draft: Draft) -> list[int]:
 
 def test_the_image_gives_what_the_user_leaves_out() -> None:
     Path("run.sh").touch()
-    own, named = (decode(draft.input, RunInput) for draft in (drafted(env=("A=mine",)), drafted("./run.sh", "x")))
+    drafts = (drafted(env=("A=mine",)), drafted("x", entrypoint="./run.sh"))
+    own, named = (decode(draft.input, RunInput) for draft in drafts)
     assert (own.workspace.name, own.arguments) == ("tool", ("-v",))
     assert own.workspace.environment == ("A=mine", "B=image", "HOME=/tmp", "PATH=/opt")
     assert (named.workspace.name, named.arguments) == ("./run.sh", ("x",))
@@ -68,7 +69,7 @@ def test_the_image_gives_what_the_user_leaves_out() -> None:
 def test_only_plain_files_that_a_sealed_command_names_travel_along() -> None:
     def sent(**options: Any) -> list[str]:
         words = ("tool", "./lines", "a/b", "link", ".key", "/etc/passwd", "a/../su.tar", "a", "new.png")
-        return [file.path for file in decode(drafted(*words, **options).input, RunInput).workspace.files]
+        return [file.path for file in decode(drafted(*words, entrypoint="", **options).input, RunInput).workspace.files]
 
     Path("a").mkdir()
     Path("link").symlink_to("/etc/passwd")
@@ -87,7 +88,7 @@ def test_only_plain_files_that_a_sealed_command_names_travel_along() -> None:
         ({"container": "su.tar"}, InvalidField, "outside the image"),
         ({"env": ("PATH=/bin",)}, InvalidField, "no program 'tool'"),
         ({"data": ("lines",), "public": True}, ContradictoryOptions, "^public: lines must be sent as a data set"),
-        ({"container": "", "use_entrypoint": True}, InvalidField, "^use-entrypoint"),
+        ({"container": "", "entrypoint": ""}, InvalidField, "^entrypoint"),
         ({"profile": "pure"}, ContradictoryOptions, "^profile"),
         ({"runtime": "python"}, InvalidField, "^runtime"),
         ({"container": "", "repeatable": True}, InvalidField, "^repeatable"),
@@ -118,7 +119,7 @@ def test_a_note_names_the_files_of_an_image_that_no_run_sees() -> None:
 
 def list_entries(image: bytes, *words: str) -> list[str]:
     Path("tool.tar").write_bytes(image)
-    return [variant.program.entry for variant in as_named(drafted(*words)).variants]
+    return [variant.program.entry for variant in as_named(drafted(*words, entrypoint="" if words else None)).variants]
 
 
 def test_an_image_is_named_by_the_entries_that_can_run_it() -> None:
@@ -196,33 +197,27 @@ def test_what_the_pins_miss_is_named(library: str, version: str, words: str, kin
 
 
 @pytest.mark.parametrize(
-    ("words", "forced", "command", "sent", "is_noted"),
+    ("words", "entrypoint", "command", "sent"),
     [
-        ("-r lines", False, "tool -q -r lines", ["lines"], False),
-        ("lines", False, "tool -q lines", ["lines"], False),
-        ("serve", False, "tool -q serve", [], False),
-        ("--to=a/b", False, "tool -q --to=a/b", [], False),
-        ("./in.csv", False, "tool -q ./in.csv", ["in.csv"], False),
-        ("/opt", False, "tool -q /opt", [], False),
-        ("./run.sh", False, "./run.sh", ["run.sh"], True),
-        ("./run.py", False, "./run.py", ["run.py"], True),
-        ("sh -c :", False, "sh -c :", [], True),
-        ("sh -c :", True, "tool -q sh -c :", [], False),
-        ("tool a", False, "tool a", [], True),
-        ("/opt/tool -q a", False, "/opt/tool -q a", [], False),
+        ("-r lines", None, "tool -q -r lines", ["lines"]),
+        ("lines", None, "tool -q lines", ["lines"]),
+        ("serve", None, "tool -q serve", []),
+        ("./run.sh", None, "tool -q ./run.sh", ["run.sh"]),
+        ("sh -c :", None, "tool -q sh -c :", []),
+        ("sh -c :", "", "sh -c :", []),
+        ("lines", "sh", "sh lines", ["lines"]),
+        ("", "./run.sh", "./run.sh", ["run.sh"]),
     ],
 )
-def test_arguments_that_name_no_program_go_to_the_entry_point(
-    words: str, forced: bool, command: str, sent: list[str], is_noted: bool, capfd: pytest.CaptureFixture[str]
+def test_the_command_is_put_together_as_in_docker(
+    words: str, entrypoint: str | None, command: str, sent: list[str]
 ) -> None:
     start = START | {"Entrypoint": ["tool", "-q"]}
     Path("tool.tar").write_bytes(oci_archive([layer(entry("opt/tool"), entry("opt/sh"))], {"config": start}))
-    for name, text in {"in.csv": "1,2", "run.sh": "echo", "run.py": "#!/bin/python"}.items():
-        Path(name).write_text(text)
-    given = decode(drafted(*words.split(), use_entrypoint=forced).input, RunInput)
+    Path("run.sh").write_text("echo")
+    given = decode(drafted(*words.split(), entrypoint=entrypoint).input, RunInput)
     assert " ".join((given.workspace.name, *given.arguments)) == command
     assert [file.path for file in given.workspace.files] == sent
-    assert ("is skipped: tool -q; pass --use-entrypoint" in capfd.readouterr().err) == is_noted
 
 
 @pytest.mark.parametrize("entrypoint", [None, [""]])
@@ -230,15 +225,15 @@ def test_without_an_entry_point_the_arguments_must_name_a_program(entrypoint: li
     Path("tool.tar").write_bytes(oci_archive([layer(entry("opt/tool"))], {"config": {"Entrypoint": entrypoint}}))
     with pytest.raises(InvalidField, match="no program '-r'"):
         drafted("-r")
-    with pytest.raises(InvalidField, match="has no entry point"):
-        drafted("/opt/tool", use_entrypoint=True)
 
 
 def test_an_entry_point_starts_in_the_working_folder() -> None:
     start = {"Entrypoint": ["./tool"], "WorkingDir": "/opt"}
     Path("tool.tar").write_bytes(oci_archive([layer(entry("opt/tool"), entry("bin/sh"))], {"config": start}))
     assert "PWD=/opt" in decode(drafted("-r").input, RunInput).workspace.environment
-    assert "PWD=/opt" not in decode(drafted("sh", env=("PWD=/opt",)).input, RunInput).workspace.environment
+    assert (
+        "PWD=/opt" not in decode(drafted("sh", entrypoint="", env=("PWD=/opt",)).input, RunInput).workspace.environment
+    )
 
 
 def test_an_image_is_checked_again_only_if_it_has_changed(monkeypatch: pytest.MonkeyPatch) -> None:

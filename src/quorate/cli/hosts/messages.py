@@ -43,6 +43,7 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     typed: tuple[str, ...] = ()  # the command line as the user typed it
     clock_ms: int | None = None
     own_files: bytes = b""  # the project's record of which files are saved results
+    variables: tuple[str, ...] = ()  # the names, but not the values, of the user's variables that may change a result
 
 
 class Listing(msgspec.Struct, frozen=True):

@@ -57,9 +57,14 @@ def _redraft(batch: Batch, order: BatchOrder) -> FileDrafts:
     if order.image:  # the user has agreed to send this digest, whatever its tag names now
         options = dataclasses.replace(options, container=f"docker://{order.image.reference}", share_private_image=True)
     # The user has agreed to the files that are sent, and the stored digests show that they are still the same.
-    draft = partial(draft_each, each_runs, order.words, options, Path(order.results), here=False, has_consent=True)
-    drafts = draft()
-    drafts.expect([run.digest for run in runs], order.settings, partial(_identify_with_public_index, draft))
+    draft = partial(draft_each, each_runs, order.words, folder=Path(order.results), here=False, stored=order)
+    names = [run.digest for run in runs]
+    if options.container and order.guesses_entrypoint:
+        direct = dataclasses.replace(options, entrypoint="")
+        with contextlib.suppress(errors.UserError):  # the arguments name no program, so the entry point got them
+            options = direct if draft(direct).has_any_name(names) else options
+    drafts = draft(options)
+    drafts.expect(names, order.settings, partial(_identify_with_public_index, partial(draft, options)))
     return drafts
 
 
@@ -112,6 +117,7 @@ def _open_work(batch: Batch, redraft: Callable[[], FileDrafts]) -> Iterator[RunW
             yield ChainWork(chains, results, batch)
     else:
         with open_results(redraft(), out) as results:
+            results.move_outdated()
             yield RunWork(redraft(), results)
 
 

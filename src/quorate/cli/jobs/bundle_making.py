@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import os
 import time
 from collections.abc import Callable, Coroutine, Sequence
@@ -144,7 +145,7 @@ def run_steps(
     """Run the project's steps from this process, on the user's machine or on a host. Return the exit code."""
     where = destination(result_options.out)._replace(exit_code=result_options.exit_code)
     options = options if options.away else forced_here(options)
-    request = request_of(options, words, "project")
+    request = dataclasses.replace(request_of(options, words, "project"), user_variables=choices.user_variables)
     runner = _PrintingRunner(options, where, output)
     # set only on the remote host of `--on`
     hosted = result_options if isinstance(result_options, HostedResultOptions) else None

@@ -70,7 +70,7 @@ class Delivery(NamedTuple):
             state = {"state": "failed" if self.error else "completed", **ends_as_data((element,))}
             files = {"files": saved_as_data(saved), "removed": self.run.removed, "notes": list(dict.fromkeys(notes))}
             render.say_json(state | self.facts | files | ({"unchecked": rest.as_data()} if rest else {}))
-            return self.error or where.find_save_error(saved)
+            return self.error or where.find_save_error(saved, self.chain.batch.id)
         if not self.is_printed:
             render.say_bytes(element.written, before_notes=True)
         batch_commands.print_notes(self.chain.batch, notes)
@@ -78,7 +78,7 @@ class Delivery(NamedTuple):
         parts = ("" if self.error else self.summary, rest.describe() if rest else "", *listed)
         if any(parts):
             render.note_field("saved" if self.error else "done", "; ".join(filter(None, parts)))
-        return self.error or where.find_save_error(saved)
+        return self.error or where.find_save_error(saved, self.chain.batch.id)
 
 
 def load_state(chain: Chain) -> tuple[JoinedRun, SegmentRow]:

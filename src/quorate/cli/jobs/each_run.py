@@ -23,6 +23,7 @@ from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.options.job_options import JobOptions
 from quorate.cli.options.option_checks import list_typed
 from quorate.cli.terminal import foreground, render
+from quorate.client.batches.records import BatchOrder
 from quorate.client.batches.sweeps import Sweep
 from quorate.client.blocking import connect
 from quorate.client.chains.local_chains import LocalChainWork
@@ -44,6 +45,7 @@ from quorate.execute.native.array_elements import SEED_VARIABLE
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
 from quorate.market.amount_formatting import in_credits
+from quorate.model.demands import OLD_DATA
 from quorate.model.program import NATIVE
 from quorate.model.runs.step_array import ELEMENTS_FOLDER, PLACEHOLDER
 from quorate.model.runs.workspace import RunInput
@@ -79,6 +81,7 @@ def run_each(
         drafts = draft_each(runs, words, options, folder, here)
     with open_results(drafts, where.folder) as results:
         is_forced = result_options.force
+        results.move_outdated()
         missing = results.list_missing(is_forced=is_forced)
         progress = MapProgress(drafts.template.name, len(missing), has_parts=True, unit=f"{_name_unit(drafts)}s")
         show = partial(_show_log, progress, output)
@@ -130,7 +133,7 @@ def _summarize_remarks(drafts: FileDrafts, work: RunWork) -> list[str]:
 def _build_request(runs: Sequence[EachRun], words: Sequence[str], options: JobOptions) -> tuple[RunRequest, bool]:
     """Return the request that all runs share, whose arguments have placeholders, and whether it runs a script."""
     own = dict.fromkeys(file.name for run in runs for file in run.files)
-    request = dataclasses.replace(request_of(options, words), each_files=list(own))
+    request = dataclasses.replace(request_of(options, words), each_files=list(own), takes_variables=False)
     program = request.program
     is_script = not request.container and is_step(program, request.arguments)
     is_other = not is_script and (is_function(program) or is_model(program))
@@ -158,14 +161,16 @@ def draft_each(
     options: JobOptions,
     folder: Path,
     here: bool,
-    has_consent: bool = False,
+    stored: BatchOrder | None = None,
 ) -> FileDrafts:
-    """Draft the runs whose results go to `folder`. With `has_consent`, send the files that they need unasked."""
+    """Draft the runs whose results go to `folder`. Those of a `stored` batch get their files unasked."""
     if options.proof == CONFIRM and options.replication is None and options.checkpoint_exit_code is None:
         options = dataclasses.replace(options, replication=BATCH_COPIES)
     request, is_script = _build_request(runs, words, options)
     asked = request
-    if is_script and has_consent and request.needed == "ask":
+    if stored:  # a batch goes on with the data sets that it began with
+        request = dataclasses.replace(request, allow=(*request.allow, OLD_DATA), user_variables=stored.variables)
+    if is_script and stored and request.needed == "ask":
         request = dataclasses.replace(request, needed="send")
     if runs[0].sweep and not is_script and request.needed == "send":  # here it only covers the runs' own files
         request = dataclasses.replace(request, needed="ask")
@@ -181,7 +186,7 @@ def draft_each(
     if runs[0].option == "each-row" and request.container:  # the image's entry point may be a shell
         given = decode(template.input, RunInput)
         refuse_placeholders_in_code([given.workspace.name, *given.arguments])
-    if runs[0].sweep and not (here or has_consent):
+    if runs[0].sweep and not (here or stored):
         require_consent(asked, runs, is_script=is_script)
 
     drafts = FileDrafts(runs, request, builder, template, partial(draft_request, options, budget_micro=options.budget))

@@ -29,7 +29,7 @@ from quorate.client.drafting.request_to_job import RunRequest, builder_of, is_fu
 from quorate.client.results.array_elements import lines_of
 from quorate.environments.version_options import suggest_earlier_date
 from quorate.errors import ContradictoryOptions, InvalidField, UserError, WrongArguments
-from quorate.model.demands import KNOWN_SEED, allowed_parts, operators_named
+from quorate.model.demands import OLD_DATA, allowed_parts, operators_named
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.job_parts.job_labels import labels_of
 from quorate.model.units import KIB, MIB
@@ -209,17 +209,18 @@ def request_of(options: JobOptions, words: Sequence[str], purpose: Purpose = "jo
     return dataclasses.replace(
         request,
         program=program,
-        files=request.files or _named_by_command(options, request, arguments),
+        files=request.files or _named_by_command(options, request, [*filter(None, [options.entrypoint]), *arguments]),
         same_processor=options.same_processor,
         container=bool(options.container),
         share_private_image=options.share_private_image,
-        use_entrypoint=options.use_entrypoint,
+        entrypoint=options.entrypoint,
         entrypoint_files=() if options.file else _named_by_command(options, request, ["", *arguments[:1]]),
         repeatable=options.repeatable or (options.proof == CONFIRM and bool(options.container)),
         vote_on=options.vote_on,
         kept_folders=options.keep_dir,
         one_in=options.one_in,
-        allows_known_seed=KNOWN_SEED in options.allow,
+        allow=options.allow,
+        takes_variables=purpose == "job" and not readers,
         public=options.public,
         anonymous=options.anonymous,
         ask=confirmation.asker(),
@@ -265,7 +266,7 @@ def _named_by_command(options: JobOptions, request: RunRequest, command: Sequenc
     except those that the job has in its data sets."""
     if not options.container or options.dir or options.public or not (named := list_named_files(command)):
         return []
-    in_data = set(find_data(dataclasses.replace(request, note=lambda line: None)).paths)
+    in_data = set(find_data(dataclasses.replace(request, note=lambda line: None, allow=[OLD_DATA])).paths)
     return [name for name in named if name not in in_data]
 
 

@@ -8,7 +8,7 @@ import select
 import stat
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, TypeVar, get_args
 
 from msgspec.structs import replace
 
@@ -41,7 +41,14 @@ from quorate.publishing.recipes import (
     choose_named_command,
     choose_saved_command,
 )
-from quorate.publishing.saved_command import SavedCommand, edit_command, format_command, read_command, write_command
+from quorate.publishing.saved_command import (
+    SavedCommand,
+    SavedWord,
+    edit_command,
+    format_command,
+    read_command,
+    write_command,
+)
 from quorate.texts.strict_parsers import moment_of, ms_of
 
 _PATHS = ("input", "packages_from", "out")  # the options whose values are paths
@@ -65,6 +72,7 @@ def run_in_project(
         _require_no_secret_arguments(command, options, result_options)
         return bundle_making.run_project(words, _drop_secret_argument(options), result_options, output, clock_ms=None)
     given = {name: value for name, value in list_typed(options, result_options).items() if name in DEFAULTS}
+    given["allow"] = tuple(word for word in options.allow if word in get_args(SavedWord))
     base = (
         choose_saved_command(words)
         if is_saved
@@ -103,7 +111,7 @@ def run_in_project(
             write_command(text)
             _announce(saved, command, is_clock_only=not result_options.save, output=output)
 
-    options = dataclasses.replace(_apply(options, used), arg=())
+    options = dataclasses.replace(_apply(options, used), arg=(), allow=tuple(sorted({*options.allow, *used.allow})))
     applied = omit_table_layout(list_typed(options)) if used.each_row else list_typed(options)
     require_honoured(mode, applied)  # the saved options may conflict with each other, or with typed ones
     if is_saved and options.input is None and options.array is None:

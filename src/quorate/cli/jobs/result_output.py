@@ -33,7 +33,7 @@ from quorate.client.models.split_results import SplitResult
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.large_files import FileContent, LargeContent, NodeSource, list_contents
 from quorate.client.results.remarks import describe_job_remarks, list_cures
-from quorate.client.results.result_files import OwnRules, SavedFile, describe_unreplaced, save_files
+from quorate.client.results.result_files import SavedFile, describe_unreplaced, save_files
 from quorate.client.results.unchecked_saving import SavedUnchecked, keep_unchecked
 from quorate.client.user_text.user_warnings import build_refutation_field
 from quorate.model.contracts.contract_call import CALL_OUTCOME
@@ -88,19 +88,14 @@ class Destination(NamedTuple):
     def save_files(self, record: RunRecord, parts: tuple[Element, ...]) -> list[SavedFile]:
         if self.save:
             return self.save(record, parts)
-
-        def may_replace_here(path: str, place: Path) -> bool:
-            from quorate.scripts.steps.named_files import is_code  # slow import
-
-            return not record.is_executed_notebook(path) and (self.is_local or not is_code(place))
-
-        rules = OwnRules(may_replace_here=may_replace_here)
+        rules = record.choose_save_rules(is_local=self.is_local)
         saved = save_files(files_of(parts), self.folder, record.right_to_replace, record.is_expected, rules=rules)
         return [file._replace(is_copy=record.is_executed_notebook(file.path)) for file in saved]
 
-    def find_save_error(self, saved: Sequence[SavedFile]) -> errors.QuorateError | None:
+    def find_save_error(self, saved: Sequence[SavedFile], job: str = "") -> errors.QuorateError | None:
         """Return the error for results that did not get their names. The steps of a project find them anyway."""
-        return None if self.save else describe_unreplaced(saved, self.how_to_save_again)
+        way = "run it again with" if self.is_local else f"type quorate result {job[:12]}".strip()
+        return None if self.save else describe_unreplaced(saved, f"{way} --out NEW_DIRECTORY")
 
 
 def destination(out: Path | None) -> Destination:
@@ -214,7 +209,7 @@ async def write_result(
     if output.json:
         facts |= {"files": saved_as_data(saved)} | client.sender_facts()
         render.say_json(_result_as_data(found, view, parts) | facts)
-        return ended(error or where.find_save_error(saved), parts, where, output)
+        return ended(error or where.find_save_error(saved, view.job), parts, where, output)
     if not rest:
         require_no_terminal(view.output_media if plaintext else "")
         render.say_bytes(
@@ -227,7 +222,7 @@ async def write_result(
     else:
         _print_summary(found, view, saved, rest, ran=ran, has_failed=error is not None)
     _note_call(client, view, parts)
-    return ended(error or where.find_save_error(saved), parts, where, output)
+    return ended(error or where.find_save_error(saved, view.job), parts, where, output)
 
 
 def _print_notes(notes: Sequence[str], *, lacks_files: bool) -> None:

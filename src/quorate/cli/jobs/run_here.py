@@ -197,10 +197,10 @@ def deliver_local_run(
     is_continued = live.fits(stdout_of(parts))
     if not is_continued:
         message = (
-            "the output printed so far came from a run that was missing files or programs, and with those the output "
-            "is different"
+            "the output printed so far came from a run that was missing files, variables or programs, and with those "
+            "the output is different"
         )
-        fix = "run it again, with --file or --dir for the files that the note above names"
+        fix = "run it again, with --file, --dir or --env for what the note above names"
         if error is None:
             raise UnsentFiles(message, fix="run the same command again, which remembers them" if where.save else fix)
         render.note_field("note", message)  # only a note, because the run's own error matters more

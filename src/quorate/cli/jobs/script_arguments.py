@@ -29,7 +29,7 @@ _PYTHON_FLAGS = ("-u", "-B")
 """Interpreter flags that are ignored, because jobs always run as if they were set."""
 _ONLY_ON_SHARES = ("--rows", "--skip-rows", "--where", "--footnotes", "--hidden", "--uneven")
 """Quorate takes these only with --privacy shares, because many scripts have options with the same names."""
-_TAKEN_AFTER_NON_SCRIPTS = ("--package", "--render-to", "--octave", "--use-entrypoint")
+_TAKEN_AFTER_NON_SCRIPTS = ("--package", "--render-to", "--octave")
 """`submit` and `quote` take these also after a program that is not a script."""
 _OF_PROJECT_RUNS = ("--save", "--bundle", "--on", "--slurm", "--seeds")
 _OTHER_KINDS = re.compile(r"--(container|wasm)(=.*)?|--privacy[= ]shares|--proof[= ]stark")

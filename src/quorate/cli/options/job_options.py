@@ -26,7 +26,7 @@ from quorate.cli.options.modes import (
 from quorate.client.user_text.typed_numbers import real_number
 from quorate.errors import InvalidField
 from quorate.model.buying import Way
-from quorate.model.demands import CUT_TEXT, KNOWN_SEED, ProofMethod
+from quorate.model.demands import CUT_TEXT, SCRIPT_WORDS, ProofMethod
 from quorate.model.job import PARTS
 from quorate.privacy.tiers import tier_called
 from quorate.verify.confirmation.state import CONFIRM
@@ -120,8 +120,8 @@ FOR_OFFERS = Scope(PROVIDERS | Mode.SHARES)
 FOR_WEAKNESSES = Scope(
     FOR_OFFERS.modes | Mode.BUNDLE | Mode.WASM_BUNDLE | Mode.SAVE,
     only={
-        Mode.HERE: lambda names: {*names} <= {CUT_TEXT, KNOWN_SEED},
-        Mode.PROJECT | Mode.AWAY: lambda names: {*names} == {KNOWN_SEED},
+        Mode.HERE: lambda names: {*names} <= {CUT_TEXT, *SCRIPT_WORDS},
+        Mode.PROJECT | Mode.AWAY: lambda names: {*names} <= {*SCRIPT_WORDS},
     },
 )
 FOR_GPUS = Scope(ONE_JOB | Mode.MODEL, deferred=Mode.EACH | Mode.CONTRACT | SPLITS | Mode.SHARES)
@@ -251,15 +251,15 @@ class JobOptions(TableOptions):
     """Run .m files with Octave, because a job cannot have MATLAB. Results may differ."""
     container: Annotated[str, Parameter(group=WHAT), Scope(PROGRAMS, fixes=NOT_A_SCRIPT)] = ""
     """Run in this image: a file from docker save, an OCI archive, or HOST/NAME:TAG or docker://NAME, which is pulled
-    with skopeo. PROGRAM is then a command in it, or the first argument of its entry point (default: the image's own
-    command). Without --file and --dir, the files in the current directory that the command names are encrypted and
+    with skopeo. PROGRAM is then the first argument of its entry point, or else a command in it (default: the image's
+    own command). Without --file and --dir, the files in the current directory that the command names are encrypted and
     sent."""
     share_private_image: Annotated[bool, Parameter(group=WHAT), FOR_IMAGES] = False
     """Use your registry login without first trying anonymously. With --public, also publish an image that needs a
     login, without asking. Put it before PROGRAM."""
-    use_entrypoint: Annotated[bool, Parameter(group=WHAT), replace(FOR_CONTAINERS, is_before_program=True)] = False
-    """Give the arguments to the image's entry point even if they begin with a program, as Docker does. Put it before
-    PROGRAM."""
+    entrypoint: Annotated[str | None, Parameter(group=WHAT), replace(FOR_CONTAINERS, is_before_program=True)] = None
+    """Run this program in place of the image's entry point and command, as Docker does. With '', PROGRAM runs by
+    itself. Put it before PROGRAM."""
     without: Annotated[tuple[str, ...], Parameter(group=WHAT), Scope(SCRIPTS)] = ()
     """Deny the program access to clock, environment, files or random. Repeatable."""
     send_needed: Annotated[bool, Parameter(group=WHAT), replace(FOR_SCRIPTS, excludes=("skip_missing",))] = False
@@ -337,7 +337,9 @@ class JobOptions(TableOptions):
     looks like a password. cut-text: a model reads only the start of a text that is too long. ray: a sealed job may
     run on a provider's Ray cluster, whose users can read it. data-range: operators of secret shares see ranges and
     decimal places that follow from the data. known-seed: secrets, or noise over withheld data, come from a seed that
-    others know. Repeatable."""
+    others know. old-data: a data set whose files you have changed since you added it. unsent-variables: the script
+    does not get a variable that it reads and that you have set. no-network: the script tries in vain to reach the
+    network. Repeatable."""
     measurement: Annotated[tuple[str, ...], Parameter(group=CHECKED), Scope(PROVIDERS & ~Mode.MODEL)] = ()
     """With --privacy enclave: use only SEV-SNP or TDX machines with this launch measurement, in hex. Repeatable. This
     has never run on real hardware, so it needs --allow untested-enclave."""

@@ -121,6 +121,10 @@ class BatchOrder(msgspec.Struct, frozen=True, kw_only=True):
     """The values of --seeds and --each-row. The runs that they gave are stored as a `Sweep`."""
     confirm: ConfirmTerms | None = None
     """Set if the runs have copies in place of a vote (`client/batches/confirmer.py`)."""
+    variables: tuple[str, ...] = ()
+    """The names of the user's variables that a script must not look for. A later shell may have others."""
+    guesses_entrypoint: bool = True
+    """Whether 0.8.0 or an earlier release has stored the order. Those could skip the entry point of an image."""
 
     @property
     def kind(self) -> BatchKind:

@@ -33,6 +33,7 @@ from quorate.execute.containers.task import split_off_image
 from quorate.execute.kinds import kind_of
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
+from quorate.model.demands import SCRIPT_WORDS
 from quorate.model.runs.output import INCOMPLETE_REMARK, Output
 from quorate.model.runs.segments import can_be_state, list_folders_above
 from quorate.model.runs.trap import NO_MATCH, RunStatus
@@ -62,8 +63,8 @@ CHANGEABLE_OPTIONS = frozenset(
     {
         *("hours", "run_seconds", "memory_mib", "fuel", "output_kib", "storage_mib", "bandwidth_kib", "budget"),
         *("match_seconds", "transfer_seconds", "wait_seconds", "verify_seconds", "name"),
-        # These only decide which files or which image are sent, and the digest covers those.
-        *("send_needed", "container", "share_private_image"),
+        # These only decide which files, image or command are sent, and the digest covers those.
+        *("send_needed", "container", "share_private_image", "entrypoint"),
         *LAYOUT_OPTIONS,
         "skip_missing",  # it may be added, but `require_same_skipping` refuses a command that drops it
     }
@@ -99,6 +100,9 @@ def identify_chain(draft: Draft, words: Sequence[str], typed: Mapping[str, Any])
     """
     is_script = bool(draft.origin and draft.origin.script)
     options = {name: value for name, value in typed.items() if name not in CHANGEABLE_OPTIONS}
+    # A message may advise one of these words in the middle of a chain, which must then continue.
+    if allowed := [word for word in options.pop("allow", ()) if word not in SCRIPT_WORDS]:
+        options["allow"] = allowed
     request = draft.request
     added = (request.modules, request.programs, request.r_packages) if request else ()
     command = msgspec.json.encode(([os.fsencode(word) for word in words], options, added), enc_hook=str, order="sorted")

@@ -183,9 +183,9 @@ class Chain:
         own = self.read_draft()
         fields = {name: getattr(own, name) for name in OWN_FIELDS}
         if own.origin and terms.origin:
-            fields["origin"] = msgspec.structs.replace(
-                own.origin, skips_missing=terms.origin.skips_missing, chain=self.batch.id
-            )
+            names = ("skips_missing", "allows_no_network", "unsent_variables")
+            accepted = {name: getattr(terms.origin, name) for name in names}
+            fields["origin"] = msgspec.structs.replace(own.origin, **accepted, chain=self.batch.id)
         draft = dataclasses.replace(terms, **fields, name=own.name, choices=(), named_choices=(), lanes=None)
         # A member that was not drawn before has to fetch the whole state, for which the terms have no time.
         more_bytes = _measure_data(draft) - _measure_data(terms)

@@ -9,20 +9,18 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import re
 import time
 from collections.abc import Sequence
 from functools import partial
 
 from quorate.client.data.data_files import DataSource
 from quorate.client.data.datasets import DataProgress, DataSets
-from quorate.client.keys.keyring import Keyring
+from quorate.client.keys.keyring import AUTOMATIC_NAME, Keyring
 from quorate.crypto.digests import digest
 from quorate.errors import DiskFull, UnknownData, WorldError
 from quorate.model.job_parts.dataset import DataSet
 from quorate.model.runs.large_files import LocalFile
 
-AUTOMATIC_NAME = re.compile("auto-[0-9a-f]{12}")
 SETS_KEPT = 4  # older automatic sets beyond this number are removed, unless they were used recently
 KEPT_S = 7 * 24 * 3600
 """How long an unused set is kept. Providers keep their copies for the same time."""

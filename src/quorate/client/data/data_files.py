@@ -17,14 +17,17 @@ from quorate.crypto.digests import blob_digest, digest
 from quorate.errors import InvalidField, TooLarge, UnreadableFile
 from quorate.model.job_parts.dataset import CHUNK_BYTES, DATA_BYTES_MAX, DataFile, chunk_count
 from quorate.model.runs.large_files import LocalFile
-from quorate.model.units import Digest
+from quorate.model.units import DIGEST_BYTES, Digest
 from quorate.scripts.excluded_files import Sieve
 from quorate.scripts.job_files import Named, listed, placed
+
+NO_FINGERPRINT = Digest(bytes(DIGEST_BYTES))
+"""Matches no content, so that `add` never seals files with the key of a granted set or of a result."""
 
 
 class DataSource:
     """Reads and seals the files of one data set, which must keep their size and modification time. `origin` names them
-    in messages, and `left_out` lists the files beside them that were excluded."""
+    in messages, and `left_out` lists the files beside them that were excluded. Any edit of a file changes `stamp`."""
 
     def __init__(self, found: Sequence[LocalFile], origin: str, left_out: Sequence[str] = ()) -> None:
         self.origin = origin
@@ -40,6 +43,7 @@ class DataSource:
         if self.size_bytes > DATA_BYTES_MAX:
             what = f"{origin} has {self.size_bytes:,} bytes, which is too large for one data set"
             raise TooLarge(what, field="data", limit=f"{DATA_BYTES_MAX:,} bytes", fix="split it into several data sets")
+        self.stamp = digest("data content", *(_stamp_file(file.source) for file in found))
         self.require_unchanged()
 
     def note(self, number: int) -> bytes:
@@ -100,11 +104,21 @@ def _read_part(file: LocalFile, offset: int, size: int) -> bytes:
 
 
 def _size_and_time(source: str | os.PathLike[str]) -> tuple[int, int]:
+    facts = _stat(source)
+    return facts.st_size, facts.st_mtime_ns
+
+
+def _stamp_file(source: str) -> bytes:
+    """`cp -p` and `rsync -t` keep the time of modification, but cannot set the time of the last change."""
+    facts = _stat(source)
+    return f"{facts.st_ino} {facts.st_mtime_ns} {facts.st_ctime_ns}".encode()
+
+
+def _stat(source: str | os.PathLike[str]) -> os.stat_result:
     try:
-        facts = os.stat(source)
+        return os.stat(source)
     except OSError:
         raise _changed_error(source) from None
-    return facts.st_size, facts.st_mtime_ns
 
 
 def _changed_error(what: object) -> UnreadableFile:

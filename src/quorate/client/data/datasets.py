@@ -19,9 +19,8 @@ import msgspec
 
 from quorate.api.endpoints import data_sets, grants
 from quorate.api.endpoints.data_sets import DataLabel, DataPiece, NamedChunk
-from quorate.client.data.data_files import DataSource, open_source
-from quorate.client.grants import require_grant_id
-from quorate.client.keys.granted_data import opened_data
+from quorate.client.data.data_files import NO_FINGERPRINT, DataSource, open_source
+from quorate.client.keys.granted_data import opened_data, require_grant_id
 from quorate.client.keys.keyring import DataKeys, Keyring, require_data_name
 from quorate.client.transport.api_client import ApiClient
 from quorate.crypto.data_sealing import DataCipher, chunk_list, use_of
@@ -31,7 +30,7 @@ from quorate.errors import BadSeal, DiskFull, NameTaken, NoNetwork, UnknownData,
 from quorate.execute.engine import BlockSource
 from quorate.files.large_buffers import reuse_large_buffers
 from quorate.model.job_parts.dataset import CHUNK_BYTES, DataOrder, DataSet
-from quorate.model.units import DIGEST_BYTES, Digest
+from quorate.model.units import Digest
 from quorate.model.users.grant import did_of
 from quorate.scripts.job_files import Named
 
@@ -39,8 +38,6 @@ DataProgress: TypeAlias = Callable[[str, int, int], None]
 """A callback that gets the step (reading, sealing or sending), the bytes done so far, and the size of the set."""
 CHUNKS_AT_ONCE = 3
 LOCK_POLL_S = 0.2
-NO_FINGERPRINT = Digest(bytes(DIGEST_BYTES))
-"""Matches no content, so that `add` never seals files with the key of a granted set or of a result."""
 _T = TypeVar("_T")
 
 
@@ -143,7 +140,8 @@ class DataSets:
 
             await _for_each_chunk(source, note, "reading", progress)
             if before.fingerprint == await asyncio.to_thread(source.fingerprint):
-                return DataKeys(msgspec.structs.replace(before.data, files=source.files), before.fingerprint, origin)
+                data = msgspec.structs.replace(before.data, files=source.files)
+                return DataKeys(data, before.fingerprint, origin, source.stamp)
         key = self._draw(KEY_BYTES)
         cipher = DataCipher(key, source.size_bytes)
 
@@ -152,7 +150,7 @@ class DataSets:
 
         chunks = await _for_each_chunk(source, lambda at: asyncio.to_thread(hash_sealed, at), "sealing", progress)
         fingerprint = await asyncio.to_thread(source.fingerprint)
-        return DataKeys(DataSet(key=key, files=source.files, chunks=tuple(chunks)), fingerprint, origin)
+        return DataKeys(DataSet(key=key, files=source.files, chunks=tuple(chunks)), fingerprint, origin, source.stamp)
 
     async def _send(self, source: DataSource, data: DataSet, is_new: bool, progress: DataProgress | None) -> int:
         """Send the chunks that the node lacks, which is all of them if the key `is_new`. Return the bytes sent."""
@@ -209,7 +207,7 @@ class DataSets:
     def _lock_name(self, name: str) -> Iterator[None]:
         require_data_name(name)
         try:
-            lock = self._keyring.claim(f"\0data {name}")
+            lock = self._keyring.claim_data(name)
         except DiskFull:
             raise
         except WorldError:

@@ -8,7 +8,6 @@ import io
 import json
 import os
 import posixpath
-import shlex
 import shutil
 import stat
 import threading
@@ -58,12 +57,9 @@ from quorate.files.user_notes import ImportantNote, ProgressNote
 from quorate.model.program import CONTAINER, GIVEN, PINNED_CONTAINER, REPEATABLE, Program
 from quorate.model.runs.large_files import LocalFile
 from quorate.model.units import Digest
-from quorate.scripts.excluded_files import Sieve
-from quorate.scripts.job_files import listed
 from quorate.scripts.request import RunRequest
 
 USUAL_ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/tmp"}
-SCRIPT_SUFFIXES = ("", ".sh", ".bash")
 UNPINNED_NOTE = "sees the real clock and real random numbers"
 PIECES_MAX = 128
 """Only this many pieces of an executable are inspected, because they are held in memory."""
@@ -96,17 +92,16 @@ def container_start(request: RunRequest) -> ContainerStart:
     image = check_image(Path(request.program), request.note)
     own = {name: value for name, _, value in (entry.partition("=") for entry in image.settings.environment)}
     environment = {**USUAL_ENVIRONMENT, **own, **request.environment}
-    if request.arguments and not _goes_to_entrypoint(image, request, environment["PATH"]):
-        command = request.arguments
+    entrypoint = image.settings.entrypoint if request.entrypoint is None else tuple(filter(None, [request.entrypoint]))
+    command = (*entrypoint, *request.arguments)
+    if request.entrypoint is not None or (request.arguments and not entrypoint):
         folder = _image_folder(image.settings, image.tree, command, request.note)
-    elif request.arguments:
-        command = (*image.settings.entrypoint, *request.arguments)
-        bare = image.settings._replace(command=image.settings.entrypoint)
-        folder = _image_folder(bare, image.tree, (), request.note)
-        request = replace(request, files=(*request.files, *request.entrypoint_files))
     else:
-        command = image.settings.command
-        folder = _image_folder(image.settings, image.tree, (), request.note)
+        own_start = entrypoint if request.arguments else image.settings.command
+        command = (*own_start, *request.arguments)
+        folder = _image_folder(image.settings._replace(command=own_start), image.tree, (), request.note)
+    if entrypoint:
+        request = replace(request, files=(*request.files, *request.entrypoint_files))
     if not command:
         raise InvalidField(
             "the image does not specify a command to run",
@@ -197,38 +192,6 @@ def _build_program(image: CheckedImage, kind: str, entry: str, *, repeatable: bo
         given=GIVEN,
     )
     return program, module
-
-
-def _goes_to_entrypoint(image: CheckedImage, request: RunRequest, search_path: str) -> bool:
-    """Return whether the arguments are passed to the image's entry point. Notify the user if it is skipped."""
-    entrypoint, given, tree = image.settings.entrypoint, request.arguments, image.tree
-    if request.use_entrypoint and not entrypoint:
-        raise InvalidField("the image has no entry point", field="use-entrypoint", fix="omit this option")
-    if request.use_entrypoint or not entrypoint:
-        return request.use_entrypoint
-    places = _list_places(given[0], search_path, tree.folder)
-    program = next(filter(tree.can_execute, places), "")
-    if not program and not _is_sent_program(request, places, tree.folder):
-        return True
-    own = next(filter(tree.can_execute, _list_places(entrypoint[0], search_path, tree.folder)), "")
-    is_typed_out = program and tree.file(program) == tree.file(own) and Path(program).name == Path(own).name
-    if not (is_typed_out and list(given[1 : len(entrypoint)]) == list(entrypoint[1:])):
-        message = f"{given[0][:40]} is a program, so the image's entry point is skipped: {shlex.join(entrypoint)[:80]}"
-        option = "--use-entrypoint" if request.command_with else "use_entrypoint=True"
-        request.note(ImportantNote(f"{message}; pass {option} to run the command through it, as Docker does"))
-    return False
-
-
-def _is_sent_program(request: RunRequest, places: Sequence[str], start: str) -> bool:
-    """Return whether one of the `places` is a program among the job's files. A script may lack `#!`, so a file counts
-    as data only if it has no script suffix, no execute permission, and no `#!` or ELF header."""
-    paths = {posixpath.relpath(place, top) for place in places for top in (f"/{WORK}", start or f"/{WORK}")}
-    for file in listed(request.files, request.folders, Sieve(keeps_packages=True)):
-        if file.path in paths:
-            is_data = Path(file.path).suffix not in SCRIPT_SUFFIXES and not os.access(file.source, os.X_OK)
-            with file.source.open("rb") as stream:
-                return not is_data or stream.read(4).startswith((b"#!", b"\x7fELF"))
-    return False
 
 
 def _image_folder(image: SavedImage, tree: RootTree, given: Sequence[str], note: Callable[[str], None]) -> str:

@@ -19,6 +19,7 @@ from quorate.client.records.network_attempts import PLAIN_URL, SEND_DOWNLOAD
 from quorate.errors import TooLarge, UnsentFiles
 from quorate.execute.packages.retries import CutOff, StatusError, call_with_retries
 from quorate.files.file_formatting import file_size
+from quorate.model.demands import NO_NETWORK
 from quorate.model.job import INPUT_BYTES_MAX
 
 REDIRECTS_MAX = 5
@@ -28,7 +29,7 @@ _HEADERS = {"User-Agent": "quorate", "Accept": "*/*", "Connection": "close"}
 _REDIRECTS = (301, 302, 303, 307, 308)
 _DROPPED_HEADERS = ("set-cookie", "set-cookie2", "connection", "keep-alive", "transfer-encoding", "content-length")
 _NAT64 = ipaddress.IPv6Network("64:ff9b::/96")
-_FIX = f"{SEND_DOWNLOAD}, or accept the result with --skip-missing"
+_FIX = f"{SEND_DOWNLOAD}, or accept the result with --allow {NO_NETWORK}"
 
 
 class Response(NamedTuple):

@@ -8,6 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from quorate.client.data.source_changes import find_current_set
 from quorate.client.keys.keyring import keyring_of
 from quorate.errors import ContradictoryOptions, InvalidField, TooLarge, UnreadableFile
 from quorate.files.file_formatting import file_size, some
@@ -51,7 +52,7 @@ def find_data(request: RunRequest) -> GivenData:
         elif one not in names and not request.is_uploaded and os.path.exists(job_files.placed(one)[1]):
             paths.append(one)
         else:
-            sets.append(keyring.data(one).data)
+            sets.append(find_current_set(keyring, one, request.allow))
     folders = [one for one in paths if job_files.placed(one)[1].is_dir()]
     found = job_files.listed([one for one in paths if one not in folders], folders, sieve := Sieve())
     sieve.tell(request.note)

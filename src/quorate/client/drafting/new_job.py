@@ -36,7 +36,7 @@ class NewJob:
         stdin: bytes = b"",
         repeatable: bool = False,
         vote_on: Sequence[str] = (),
-        use_entrypoint: bool = False,
+        entrypoint: str | None = None,
         share_private_image: bool = False,
         memory_bytes: int | None = None,
         output_bytes: int | None = None,
@@ -50,7 +50,7 @@ class NewJob:
 
         Args:
             image: The path of a saved image, or the name of an image in a registry.
-            command: The program and its arguments. Default: the image's own command.
+            command: The arguments of the entry point, or else a program with its own. Default: the image's command.
             files: The paths of files to send, of any size. `"NAME=PATH"` gives a file another name in the job.
             dirs: The paths of directories to send.
             data: The data sets to read, from `Client.data` or by their names under `QUORATE_HOME`.
@@ -58,7 +58,7 @@ class NewJob:
             stdin: The standard input.
             repeatable: Whether several providers vote on the whole result. Default: one runs the job, unchecked.
             vote_on: Patterns of the result files on which several providers vote, such as `["out/*.bam"]`.
-            use_entrypoint: Whether `command` goes to the image's entry point even if it begins with a program.
+            entrypoint: The program that gets `command`, or "" for none. Default: the image's entry point.
             share_private_image: Whether to use your registry login without first trying anonymously. A public job may
                 then publish an image that needs a login.
             memory_bytes: The maximum memory, in bytes. Default: what the providers offer.
@@ -83,7 +83,7 @@ class NewJob:
             inputs=(stdin,),
             repeatable=repeatable,
             vote_on=vote_on,
-            use_entrypoint=use_entrypoint,
+            entrypoint=entrypoint,
             share_private_image=share_private_image,
             limits=NamedLimits(memory_bytes=memory_bytes, output_bytes=output_bytes, run_ms=run_ms),
             note=note,

@@ -61,6 +61,7 @@ from quorate.scripts.languages.table import COMMAND_TYPES
 from quorate.scripts.request import RunRequest as RunRequest
 from quorate.scripts.request import find_large_demand
 from quorate.scripts.settings.host_settings import JobSurroundings, own_code, with_seed_part, world_parts
+from quorate.scripts.settings.user_variables import with_named_variables
 from quorate.scripts.steps.job_step import (
     MAKE,
     JobStep,
@@ -116,8 +117,8 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
     request = _with_vote_patterns(request)
     if request.container:
         request, runnable = _container(request)
-    elif request.use_entrypoint:
-        raise InvalidField("only a container has an entry point", field="use-entrypoint", fix="omit this option")
+    elif request.entrypoint is not None:
+        raise InvalidField("only a container has an entry point", field="entrypoint", fix="omit this option")
     elif request.share_private_image:
         raise InvalidField("only a container has an image", field="share-private-image", fix="omit this option")
     elif request.repeatable:
@@ -148,6 +149,8 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
     request = replace(request, local_files=data.local_files, sources={file.path: file.source for file in found})
     if request.container:
         _set_container_program(request, runnable, data)
+    elif runnable.steps:
+        request = with_named_variables(request, runnable.steps[0].path, runnable.files)
     builder = runnable.builder
     workspace, job, lanes = _build_workspace(with_fresh_seed(request), runnable, files, data, sieve)
     if not sees_project:

@@ -100,13 +100,13 @@ class RuntimeChoice:
 
     async def _reject_forced_switch(self) -> None:
         """Raise UnmetPin if only the project's required versions would force a WebAssembly script to run natively."""
-        from quorate.environments.pure.pin_checks import OtherPython
+        from quorate.environments.pure.pin_checks import OtherEnvironment
 
         try:
             await _pack(self._lanes.webassembly)
         except UnmetPin as error:
             what = f"{error.message}; natively, {self._lanes.native_loss}"
-            other = error.way_out if isinstance(error, OtherPython) else Fix("stay in WebAssembly with ", NEAREST)
+            other = error.way_out if isinstance(error, OtherEnvironment) else Fix("stay in WebAssembly with ", NEAREST)
             raise UnmetPin(what, field=error.field, fix=Fix("choose --runtime native, or ", other)) from None
         except (UserError, WorldError):
             return  # WebAssembly cannot run it for another reason, so there is no choice to make
@@ -181,12 +181,12 @@ class RuntimeChoice:
             raise
 
     async def _webassembly_only(self, why_not: QuorateError) -> Packing:
-        from quorate.environments.pure.pin_checks import OtherPython
+        from quorate.environments.pure.pin_checks import OtherEnvironment
 
         self.why_not = why_not
         try:
             return await _pack(self._lanes.webassembly)
-        except OtherPython as error:
+        except OtherEnvironment as error:
             what = f"{error.message}; the script needs the runtime native, but {why_not.message}"
             raise UnmetPin(what, field=error.field, fix=Fix.join("; or ", (error.way_out, why_not.advice))) from None
         except (MissingPackage, BadScript) as error:

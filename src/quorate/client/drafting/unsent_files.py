@@ -24,6 +24,7 @@ from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
 from quorate.files.user_notes import ImportantNote
 from quorate.guest.starter import SENT_DOWNLOADS
+from quorate.model.demands import KNOWN_SEED, NO_NETWORK
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.runs.workspace import PACKAGES, Workspace
 from quorate.scripts.file_consent import Need, missed_modules_error, with_needs
@@ -31,6 +32,7 @@ from quorate.scripts.job_files import listed, named_as, placed
 from quorate.scripts.languages.shell.language import SHELL
 from quorate.scripts.request import RunRequest
 from quorate.scripts.settings.host_settings import own_code
+from quorate.scripts.settings.user_variables import list_unsent_settings, with_variables
 from quorate.scripts.steps.job_step import JobStep, kind_of_file
 from quorate.scripts.steps.named_files import PYTHON_SUFFIXES
 from quorate.scripts.steps.step_files import needs_of_found_scripts
@@ -51,7 +53,7 @@ class RunAgain(Exception):
 def _classify_seed(request: RunRequest) -> SeedKind:
     if request.seed is None and not request.public:
         return "fresh"
-    return "known" if request.allows_known_seed else "derived"
+    return "known" if KNOWN_SEED in request.allow else "derived"
 
 
 def origin_of(request: RunRequest, workspace: Workspace, steps: Sequence[JobStep], read_ns: int) -> Origin:
@@ -80,6 +82,8 @@ def origin_of(request: RunRequest, workspace: Workspace, steps: Sequence[JobStep
         seed_kind=_classify_seed(request),
         skips_missing=request.needed == "skip",
         sites=tuple(map(os.fsencode, _find_sites(request, steps[0]))) if steps else (),
+        allows_no_network=NO_NETWORK in request.allow,
+        unsent_variables=tuple(list_unsent_settings(request)) if steps else (),
         seen_modules=tuple(sorted(seen - set(request.modules))),
     )
 
@@ -104,6 +108,8 @@ def send_unsent(
         *map(os.fsencode, (script, *request.arguments)),
     ]
     own_words = b"\n".join(texts).decode(errors="replace")
+    if unsent[0].is_variable:
+        raise RunAgain(with_variables(request, script, [one.source for one in unsent]), "variables")
     if unsent[0].is_probe and request.readers:  # a rerun would cost money, so the user only gets a note
         return
     if unsent[0].tool:
@@ -209,14 +215,13 @@ def with_downloads(request: RunRequest, script: str, attempts: Sequence[Unsent],
     fetched = _list_fetched(request.downloads)
     urls = [each.source for each in attempts if each.network == "url" and each.source not in fetched]
     if not urls or request.command_with is None or len(urls) > ADDRESSES_MAX:
-        option = "--skip-missing" if request.command_with else "skip_missing=True"
-        option += " in place of --fetch" if request.fetch else ""
+        option = f"--allow {NO_NETWORK}" if request.command_with else f"allow=[{NO_NETWORK!r}]"
         raise unreached_error(script, attempts, f"{SEND_DOWNLOAD}, or accept the result with {option}")
     if not _has_consent(request, script, urls, own_words):
         fix = f"to fetch it on this machine, type: {request.command_with(['--fetch'])}"
         if request.fetch and not request.ask:
             fix = "run the command in a terminal and confirm the download, because only the providers report that URL"
-        raise unreached_error(script, attempts, f"to accept the result, add --skip-missing; {fix}")
+        raise unreached_error(script, attempts, f"to accept the result, add --allow {NO_NETWORK}; {fix}")
     return replace(request, downloads=_fetch_all(request, urls))
 
 

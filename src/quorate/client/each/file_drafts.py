@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import os
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import cache, cached_property
 from pathlib import Path
@@ -207,10 +208,12 @@ class FileDrafts:
         plain = replace(template, budget_micro=0, timeouts=timeouts, expires_in_ms=0, local_files=())  # type: ignore[arg-type]
         # Large files count by their content, and not by their dates. The program of a container names its image.
         large, _ = split_off_image(template.local_files)
-        contents = (one.path.encode() + hash_file(one.source) for one in large)
-        self.identity = digest("draft", plain.fingerprint, *contents)
+        large_contents = [one.path.encode() + hash_file(one.source) for one in large]
+        self.identity = digest("draft", plain.fingerprint, *large_contents)
         for run in runs:
             self._require_room(run)
+        self.code = self._digest_code(large_contents)
+        """Unlike `identity`, this stays the same if a few runs are repeated with other limits or providers."""
         self.settings = digest_settings(template)
         self.packages: dict[int, str] = {}
         """The digest of the packages of each run that is a chain, whose name omits them."""
@@ -235,6 +238,14 @@ class FileDrafts:
         self._submitted_settings = settings
         self._identify_earlier = cache(identify_earlier or self._identify_earlier)
 
+    def has_any_name(self, names: Sequence[str]) -> bool:
+        """Return whether some run has its stored digest, which shows that the program is the one that was submitted."""
+        for run, name in zip(self.runs, names, strict=True):
+            with suppress(UnreadableFile):
+                if self._name_run(run, self.identity, hash_file) == name:
+                    return True
+        return False
+
     def _require_as_submitted(self, places: Sequence[int]) -> None:
         if self._submitted_settings and self._submitted_settings != self.settings:
             message = "the time zone or the environment has changed since the batch began"
@@ -247,6 +258,14 @@ class FileDrafts:
                 own = f"a file of {run.name}" if run.sweep else run.name
                 what = f"{own}, the program, or a file or package that all runs share"
                 raise UnreadableFile(f"{what} has changed since the batch began", field=self._option, fix=SUBMIT_AGAIN)
+
+    def _digest_code(self, large_contents: Sequence[bytes]) -> str:
+        files = sorted(
+            (file.path, file.content) for file in _list_own_files(self.template) if isinstance(file, RunFile)
+        )
+        program = self._script_digest or self.template.program.digest
+        shared = (program, files, large_contents, self._request.arguments, sorted(self._request.environment.items()))
+        return digest("draft", msgspec.msgpack.encode(shared)).hex()
 
     def _hash_script(self) -> bytes:
         """Return the digest of the script's file, or b"" if the program is not a script that is read again."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import os
+import time
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -26,11 +27,13 @@ from quorate.files.disk_names import DiskNames
 from quorate.files.file_formatting import printable, some
 from quorate.files.operating_system import relative_path
 from quorate.files.private import ProcessLock, make_private_folder, world_error
+from quorate.files.undo import move_files
 from quorate.files.user_cache import cache_folder
 from quorate.model.runs.segments import list_folders_above
 from quorate.model.runs.step_array import ELEMENTS_FOLDER
 
 UNCHECKED_FOLDER = f"unchecked-{ELEMENTS_FOLDER}"
+OUTDATED_FOLDER = f".outdated-{ELEMENTS_FOLDER}"
 KEPT_S = 365 * 24 * 3600
 
 
@@ -41,6 +44,7 @@ class SavedRun(msgspec.Struct, frozen=True):
     environment, which releases before 0.7.0 did not record. Only a chain has a digest of its `packages`, and records
     whether it `skips_missing` files. Until a confirmed batch has ended, `provisional_job` names the result's job.
     While such a batch writes a result, `unfinished` has the SHA-256 of each file that it is about to write.
+    `code` is the digest of what all runs of its command shared, and `inputs` has the absolute paths of its own files.
     """
 
     part: str
@@ -52,6 +56,8 @@ class SavedRun(msgspec.Struct, frozen=True):
     skips_missing: bool = False
     provisional_job: str = ""
     unfinished: dict[str, str] = {}
+    code: str = ""
+    inputs: tuple[str, ...] = ()
 
 
 class Ending(NamedTuple):
@@ -66,6 +72,7 @@ class NamedRuns(Protocol):
     """The runs, with their digests and that of their settings, as `FileDrafts` has them."""
 
     runs: Sequence[EachRun]
+    code: str
     settings: str
     packages: dict[int, str]
     skips_missing: bool
@@ -116,6 +123,20 @@ class FileResults:
                 self.prices_micro[place] = run.paid_micro
         return sorted(missing, key=lambda place: -self._drafts.runs[place].size_bytes)
 
+    def move_outdated(self) -> None:
+        """Move away the unedited results of other runs, if their input is gone or the program has changed since.
+
+        The others stay, because they are paid for, and a command may add runs to those of an earlier one.
+        """
+        own = {run.folder for run in self._drafts.runs}
+        others = (run for run in self._journal.earlier.values() if run.code and run.part not in own)
+        outdated = (run for run in others if run.code != self._drafts.code or not all(map(os.path.lexists, run.inputs)))
+        if places := [place for run in outdated for place in self._list_intact(run)]:
+            # The cache of `quorate undo` deletes old files, and a result whose input is gone cannot be made again.
+            top, aside = self._locate(ELEMENTS_FOLDER), self._locate(OUTDATED_FOLDER) / str(time.time_ns())
+            move_files({place: aside / place.relative_to(top) for place in places}, top)
+            self.notes.append(printable(f"moved the outdated {some(sorted(map(str, places)), 3)} into {aside}/"))
+
     def _locate(self, folder: str) -> Path:
         return (self._out or Path()) / folder
 
@@ -151,6 +172,8 @@ class FileResults:
         name = self._drafts.names[place] if is_done else ""
         terms = (self._drafts.settings, self._drafts.packages.get(place, ""), self._drafts.skips_missing)
         run = SavedRun(folder, name, stamps, paid_micro, *terms, provisional_job=job if self.are_provisional else "")
+        inputs = tuple(os.path.abspath(file.name) for file in self._drafts.runs[place].files)
+        run = msgspec.structs.replace(run, code=self._drafts.code, inputs=inputs)
         self._journal.add(run)
         if self.may_be_outvoted:  # this process may have to replace these files too
             self._journal.earlier[folder] = run
@@ -223,7 +246,7 @@ def _require_separate_folders(runs: Sequence[EachRun], out: Path) -> None:
 def list_other_results(results: Path, own: Iterable[str]) -> list[str]:
     """Return a note if the directory `results` has more than the subdirectories `own`, or else nothing.
 
-    Results of removed inputs stay there, and a later `cat elements/*/...` would include them.
+    A later `cat elements/*/...` would include them.
     """
     known = set(own)
     above = {parent for folder in known for parent in list_folders_above(folder)}

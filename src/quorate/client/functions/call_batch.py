@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING, Generic, TypeVar, Unpack
 from quorate.client.blocking import connect
 from quorate.client.formatting.run_endings import explain_lowered_fuel
 from quorate.client.functions.call_drafts import PackedCalls
+from quorate.client.functions.call_files import save_call_files
 from quorate.client.functions.map_parts import JobFacts, MapParts
 from quorate.client.functions.options import FunctionOptions, JobOptions
 from quorate.client.functions.return_values import MORE_OUTPUT_HERE, FunctionEnd, FunctionFailed, end_of_call
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
 from quorate.client.results.chunk_ends import CallRun
-from quorate.client.results.result_files import describe_folded, save_files
 from quorate.errors import InvalidField, JobError, QuorateError, WorldError
 from quorate.files.recorded_texts import list_recorded_texts
 from quorate.guest.drawn_generators import RECORD_KIND
@@ -66,6 +66,7 @@ class FunctionCalls(Generic[R]):
         self._awaited: Sequence[int] = range(count)
         self._parts: MapParts | BatchReader | JobReader | None = None
         self._batch: Batch | None = None
+        self._save_error: FunctionFailed | None = None
 
     @classmethod
     def reopen(
@@ -171,8 +172,7 @@ class FunctionCalls(Generic[R]):
             WorldError: The timeout expired. The jobs keep running.
         """
         self._wait(timeout_s)
-        for error in self.failed().values():
-            raise error
+        self._raise_first_error()
         return list(self.succeeded().values())
 
     def as_completed(self) -> Iterator[tuple[int, R]]:
@@ -189,8 +189,7 @@ class FunctionCalls(Generic[R]):
             fresh = self._arrivals[given:]
             given += len(fresh)
             yield from ((place, self._ends[place].value) for place in fresh)
-        for error in self.failed().values():
-            raise error
+        self._raise_first_error()
 
     def succeeded(self) -> dict[int, R]:
         """Wait for all calls, and return the values of the successful ones by call index."""
@@ -347,35 +346,15 @@ class FunctionCalls(Generic[R]):
         return None
 
     def _save_all(self) -> None:
-        """Save the calls' files. If two calls wrote different content to one path, each call gets its own directory, as
-        with `--array`. That is known only after the last part has ended."""
         made = {place: end.files for place, end in self._ends.items() if end.files and end.error is None}
-        versions = {file for files in made.values() for file in files.items()}
-        apart = len(versions) > len(dict(versions))
-        saved: set[str] = set()
-        while self._unsaved:
-            places, record = self._unsaved[0]
-            files = {
-                f"{place}/{path}" if apart else path: content
-                for place in places
-                for path, content in made.get(place, {}).items()
-            }
-            if self._options.out is not None or not saved:  # one warning is enough
-                self._save({path: content for path, content in files.items() if path not in saved}, record)
-            saved.update(files)
-            del self._unsaved[0]
+        out = None if self._options.out is None else Path(self._options.out)
+        is_local = not (self.jobs or self._batch)
+        if cause := save_call_files(self._name, made, self._unsaved, out, is_local=is_local):
+            fix = f"{cause.fix}; the error's calls.succeeded() has the values, and calls.files(N) the files"
+            self._save_error = FunctionFailed(cause.message, field=self._name, fix=fix)
+            self._save_error.calls = self
 
-    def _save(self, files: dict[str, bytes], record: RunRecord) -> None:
-        # Never save to the current directory by default, because the calling program imports from there.
-        unsaved, fix = sorted(files), 'out="FOLDER"'
-        if self._options.out is not None:
-            saved = save_files(files, Path(self._options.out), record.right_to_replace, record.is_expected)
-            unsaved = [file.path for file in saved if file.how == "withheld"]
-            for file in saved:
-                if file.how == "beside" and not file.is_folded:
-                    print(f"quorate: kept your {file.path!r}, and wrote {str(file.place)!r}", file=sys.stderr)
-            if folded := describe_folded(saved):
-                print(f"quorate: {folded}", file=sys.stderr)
-            fix = "only an out= directory apart from your own files"
-        if unsaved:
-            print(f"quorate: {self._name} wrote {unsaved[0][:80]!r}; {fix} saves such files", file=sys.stderr)
+    def _raise_first_error(self) -> None:
+        for error in (*self.failed().values(), self._save_error):
+            if error:
+                raise error

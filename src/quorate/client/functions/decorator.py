@@ -103,7 +103,7 @@ def job(
         env: Environment variables for the job.
         send_needed: Upload the files of this directory that the function needs, without asking. Default: False.
         skip_missing: Run without the files that you did not list, even if the function looks for them. Default: False.
-        out: The directory in which to save the files that the calls write. Default: they are not saved.
+        out: The directory in which to save the files that the calls write. Default: the current directory.
         name: A name for lists of jobs. Your node can read it; providers cannot.
         runtime: `native`, or `python` or `python-small` in WebAssembly. Default: chosen from the function's imports and
             from what providers offer.

@@ -9,6 +9,7 @@ from typing import Annotated, Literal, TypedDict
 
 import msgspec
 
+from quorate.client.data.source_changes import find_current_set
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.drafting.request_to_job import RunRequest
@@ -18,7 +19,7 @@ from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.files.local_paths import require_local
 from quorate.home.config import home_folder
 from quorate.model.buying import WAYS
-from quorate.model.demands import KNOWN_SEED, ProofMethod
+from quorate.model.demands import ProofMethod
 from quorate.model.units import HOUR_MS, MIB
 from quorate.privacy.tiers import tier_called
 
@@ -142,14 +143,15 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
             program=program,
             files=self.files,
             folders=self.dirs,
-            data=[keyring_of(home_folder(self.home or "")).data(name).data for name in self.data],
+            data=[find_current_set(keyring_of(home_folder(self.home or "")), name, self.allow) for name in self.data],
             environment=self.env,
             inputs=inputs,
             runtime=self.runtime,
             cores=self.cores,
             same_processor=self.same_processor,
             seed=self.seed,
-            allows_known_seed=KNOWN_SEED in self.allow,
+            allow=self.allow,
+            takes_variables=self.here,
             versions=version_options(self.as_of, self.nearest_versions, packages_from, Path(program).parent),
             public=self.public,
             limits=self.limits,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
+from quorate.api.endpoints.registry import HEX
 from quorate.client.keys.sealing import Parties
 from quorate.crypto.data_sealing import DataCipher, chunk_list, use_of
 from quorate.crypto.digests import KEY_BYTES, blob_digest, value_digest
@@ -16,6 +17,13 @@ from quorate.model.units import MIB, Digest, NodeId
 from quorate.model.users.grant import GRANT_DOMAIN, GRANTED_DATA_BYTES_MAX, GrantOrder
 
 _WRAP_BYTES = WRAP_OVERHEAD + KEY_BYTES
+
+
+def require_grant_id(grant: str) -> None:
+    if not HEX.fullmatch(grant):
+        raise InvalidField(
+            f"{grant[:80]!r} is not a grant id", field="grant", limit="0-9a-f", fix="look it up with quorate grant list"
+        )
 
 
 def wrapped_data(data: DataSet, parties: Parties, recipient: NodeId, public: bytes, draw: RandomBytes) -> bytes:

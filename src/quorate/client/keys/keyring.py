@@ -67,6 +67,8 @@ USER = "client"
 """The directory whose keys are used by default."""
 DATA_KEYS_BYTES_MAX = 32 * MIB
 KEPT_BYTES_MAX = 256 * MIB
+AUTOMATIC_NAME = re.compile("auto-[0-9a-f]{12}")
+"""The names of the data sets that hold the large inputs of jobs."""
 _DATA_NAME = re.compile(r"\w[\w.-]{0,47}")
 _VAULT = re.compile(r"vault(?:-([1-9][0-9]{0,8}))?\.key")
 PSEUDONYMS = "as"  # the subdirectory that holds one keyring per pseudonym
@@ -127,11 +129,12 @@ def pseudonym_keyring(home: Path, purpose: str) -> Keyring:
 
 class DataKeys(msgspec.Struct, frozen=True):
     """A data set with its key and its `source` path. `fingerprint` identifies the only content that the key may
-    seal."""
+    seal. `stamp` is that of the source when it last had this content, and is empty if that is unknown."""
 
     data: DataSet
     fingerprint: Hash
     source: str
+    stamp: bytes = b""
 
 
 def require_data_name(name: str) -> None:
@@ -484,6 +487,20 @@ class Keyring:
     def save_data(self, name: str, keys: DataKeys) -> None:
         self._data_path(name).unlink(missing_ok=True)
         write_secret(self._data_path(name), msgspec.msgpack.encode(keys), DATA_KEYS_BYTES_MAX)
+
+    def restamp_data(self, name: str, before: DataKeys, after: DataKeys) -> None:
+        """Replace the keys of a set in one step, unless another command is changing the set or has changed it."""
+        with contextlib.suppress(UnknownData, WorldError, WrongKey):  # at worst, the next job reads the source again
+            lock = self.claim_data(name)
+            try:
+                if self.data(name) == before:
+                    replace_file(self._data_path(name), msgspec.msgpack.encode(after))
+            finally:
+                lock.release()
+
+    def claim_data(self, name: str) -> ProcessLock:
+        """Lock the name of a data set against other commands. Raises a WorldError if one has it."""
+        return self.claim(f"\0data {name}")
 
     def touch_data(self, name: str) -> None:
         """Record that the data set was used now."""

@@ -79,6 +79,10 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
     NAME" or "program NAME") that show a need for it."""
     unchecked_imports: tuple[str, ...] = ()
     """The modules that the steps always import. Set if the job copies a whole environment, which may lack them."""
+    allows_no_network: bool = False
+    """Whether the result counts even if the script has tried to reach the network."""
+    unsent_variables: tuple[str, ...] = ()
+    """The names of the user's variables that the script must not look for."""
     image: PulledImage | None = None
     """The container's image, if it came from a registry."""
     chain: str = ""
@@ -113,6 +117,8 @@ class Unsent(NamedTuple):
     """Set if `source` names a program, an R package or a Python module. `console_script` is a program that conda-forge
     is not known to have. `package` is a missing package of the activated environment. `unopened` is the opposite: a
     package of the user's that the job had but the run did not use."""
+    is_variable: bool = False
+    """Whether `source` is the name of one of the user's environment variables."""
     is_probe: bool = False
     """Whether the run only looked for the tool, and succeeded without it."""
 

@@ -23,22 +23,24 @@ from quorate.client.records.draft_origin import OnUnsent, Origin, Unsent, accept
 from quorate.client.records.network_attempts import describe_attempts, list_attempts, stored_result_error
 from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import FileContent, LargeContent, list_contents
-from quorate.client.results.result_files import MayReplace
+from quorate.client.results.result_files import MayReplace, OwnRules
 from quorate.environments.conda.r_description import OPTIONAL_MARK
 from quorate.environments.conda.system_packages import COMPILER_PROGRAMS, PACKAGE_OF_PROGRAM
 from quorate.environments.projects.known_packages import LESS_USED, PACKAGE_OF
 from quorate.environments.projects.local_pythons import Environment
 from quorate.environments.projects.project import normalised
-from quorate.errors import BadScript, UnsentFiles
+from quorate.errors import BadScript, Fix, Options, UnsentFiles
 from quorate.files.disk_names import DiskNames
 from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import JobFolders, name_of
-from quorate.files.operating_system import IS_WINDOWS, is_remote_path, normal_path, relative_path, with_slashes
+from quorate.files.operating_system import IS_WINDOWS, is_link, is_remote_path, normal_path, relative_path, with_slashes
 from quorate.files.user_notes import ReaderNote, note_unsent_variables
+from quorate.model.demands import NO_NETWORK, UNSENT_VARIABLES
 from quorate.model.runs.workspace import FILES_MAX
 from quorate.scripts.excluded_files import Sieve
 from quorate.scripts.file_consent import OPTIONS_MAX, missed_modules_error
 from quorate.scripts.languages.latex.language import LATEX_PROGRAMS
+from quorate.scripts.settings.user_variables import describe_unsent
 from quorate.scripts.user_locale import find_user_locale
 
 TEXTS_MAX = 40_000
@@ -112,12 +114,14 @@ class RunRecord:
         that is `accept_any_run`, also raise BadScript for problems with the clock, the seed or absolute paths."""
         if on_unsent is not accept_any_run:
             self._refuse_windows_paths()
-        self._require_files(on_unsent)  # first, because a script may download only what it does not find
+        self._require_variables(on_unsent)  # first, because a variable may name the files
+        self._require_files(on_unsent)  # before the network, because a script may download only what it does not find
         if on_unsent and (tools := self.lacked_tools()):
             on_unsent(tools)
         if (attempts := self.unreached()) and self._origin:
             if on_unsent is None:
-                raise stored_result_error(self._origin.script, attempts, self._describe_acceptance())
+                way = f"add --allow {NO_NETWORK}" if self._is_one_of_many else self._describe_acceptance()
+                raise stored_result_error(self._origin.script, attempts, way)
             on_unsent(attempts)
         if on_unsent is not accept_any_run:
             require_sound_run(self._texts, self._origin)
@@ -222,7 +226,17 @@ class RunRecord:
 
     def unreached(self) -> list[Unsent]:
         """Return what the run tried to reach over the network, unless the user has accepted that."""
-        return list_attempts(self._of) if self._origin and not self._origin.skips_missing else []
+        origin = self._origin
+        return list_attempts(self._of) if origin and not (origin.skips_missing or origin.allows_no_network) else []
+
+    def _require_variables(self, on_unsent: OnUnsent | None) -> None:
+        origin = self._origin
+        if not origin or not (names := sorted({*self._of("variables")}.intersection(origin.unsent_variables))):
+            return
+        if on_unsent is None:
+            fix = Fix("start it again with ", Options(env=names), ", or with ", Options(allow=[UNSENT_VARIABLES]))
+            raise describe_unsent(origin.script, names, fix)
+        on_unsent([Unsent("", name, is_variable=True) for name in names])
 
     def _require_files(self, on_unsent: OnUnsent | None) -> None:
         if not (unsent := self.unsent()):
@@ -414,6 +428,17 @@ class RunRecord:
         if any(fnmatchcase(name, each) or fnmatchcase(name, f"{each}/*") for each in sought):
             return "no"
         return "yes" if origin.folder and not origin.script_folder else "unknown"
+
+    def choose_save_rules(self, *, is_local: bool) -> OwnRules:
+        """Return the rules for saving the files of the user's own job, which `is_local` if it ran on this machine."""
+
+        def may_replace_here(path: str, place: Path) -> bool:
+            from quorate.scripts.steps.named_files import is_code  # slow import
+
+            # The plain program would change the target of a link, which a result must not do.
+            return not (self.is_executed_notebook(path) or is_link(place)) and (is_local or not is_code(place))
+
+        return OwnRules(may_replace_here=may_replace_here, is_local=is_local, keeps_modes=True)
 
     def is_executed_notebook(self, path: str) -> bool:
         """Return whether this result file is the notebook that ran, which Jupyter saves under another name too."""

@@ -1,8 +1,8 @@
 """Writes the files of a result into a directory of the user.
 
 Providers chose the paths, and the program may be a stranger's. Unless the caller allows it, nothing is therefore
-written through a link. A file of the user that a result replaces is kept for `quorate undo`. Files that tools run
-automatically are never saved in the user's working directory: the next script would import a new `pandas.py` there.
+written through a link. A file of the user that a result replaces is kept for `quorate undo`. Files from others that
+tools run automatically are never saved in the user's working directory: the next script would import a `pandas.py`.
 """
 
 from __future__ import annotations
@@ -24,6 +24,7 @@ from quorate.client.results.large_files import (
     LargeContent,
     NodeSource,
     RunFolderSource,
+    hash_content,
     list_contents,
     measure_content,
 )
@@ -40,7 +41,10 @@ from quorate.model.runs.workspace import FILES_MAX, require_paths
 
 FOLDERS_MAX = 2 * FILES_MAX
 """The most directories in a result. Each takes only two bytes of the result, but kilobytes of the disk."""
-_HIDDEN = re.compile(r"(^|/)(\.(?!\./)|__pycache__/)")
+_OF_TOOLS = re.compile(r"(^|/)(\.(?!\./)[^/]*|__pycache__)/")
+"""Matches the files in hidden directories, which are mostly the caches of tools."""
+_OF_GIT = re.compile(r"(?i)(^|/)(\.git(/|$)|HEAD$)")
+"""Matches what could configure git, which a shell's prompt starts without any command of the user."""
 _AUTO_RUN_FILES = re.compile(
     r"(^|/)\.|\.(py|pyc|so|go|rs)$|(^|/)(site-packages|node_modules)/"
     r"|(^|/)(HEAD|(GNUm|m|M)akefile|(Cargo|pyproject)\.toml|rust-toolchain(\.toml)?|go\.(mod|work)|package\.json)$"
@@ -63,7 +67,8 @@ class SavedFile(NamedTuple):
     In `how`, `beside` means saved under another name, because a different file has this name. `withheld` means not
     saved, because tools might run the file. `equivalent` means not saved, because the user's file differs only in
     metadata or last digits. `backup` is where the replaced file is kept for `quorate undo`. `is_guarded` means that
-    the user's file would be kept even with `--out`. `difference` describes how a project's result differs from the file
+    the user's file would be kept even with `--out`, or that a later step could miss a withheld file.
+    `difference` describes how a project's result differs from the file
     of the user's own run. `is_folded` means that the file is `beside` because the disk forbids its name, or ignores a
     difference between two names, such as their case. `is_copy` marks the executed copy of a notebook.
     """
@@ -85,6 +90,8 @@ class OwnRules(NamedTuple):
     `equivalent` get no duplicate beside the user's file. If `is_private` returns false, a file's mode follows the
     umask. `allow_link` gets a link to a directory, and raises a UserError if results must not be saved through it.
     `may_replace_here` returns whether a file that the plain program would replace is replaced without `out` too.
+    With `is_local`, the user has run the program on this machine, so its code and hidden files are saved too. With
+    `keeps_modes`, a file gets the mode of the user's file that it replaces.
     """
 
     is_own: Callable[[Path], bool] = lambda place: False
@@ -92,6 +99,8 @@ class OwnRules(NamedTuple):
     is_private: Callable[[Path], bool] = lambda place: True
     allow_link: Callable[[Path], None] | None = None
     may_replace_here: Callable[[str, Path], bool] = lambda path, place: False
+    is_local: bool = False
+    keeps_modes: bool = False
 
 
 _FOR_STRANGERS = OwnRules()
@@ -130,8 +139,12 @@ def save_files(
         before(saved)
         backups = plan_backups(planner.users_files, needed=planner.doubted_files)
         for file in unwritten:
+            is_kept = rules.keeps_modes and file.place in planner.users_files and not is_link(file.place)
+            old_mode = file.place.stat().st_mode & 0o777 if is_kept else None
             mode = 0o600 if rules.is_private(file.place) else 0o666
             _write(file.place, named[file.path], mode, backups.get(file.place))
+            if old_mode is not None:
+                file.place.chmod(old_mode if rules.is_local else old_mode & 0o666)  # providers chose the content
     except OSError as error:
         what = f"{error.filename or out or '.'}: {error.strerror}"
         if error.errno in DISK_FULL_CODES:
@@ -143,18 +156,18 @@ def save_files(
 def describe_unreplaced(saved: Sequence[SavedFile], again: str) -> InvalidField | None:
     """Return the error for results in whose place the next program would find an old file.
 
-    `again` is what the user can do with `--out` to get the files that were withheld.
+    `again` tells how to get the files that were withheld.
     """
-    if stale := [file.path for file in saved if file.how == "withheld" and file.is_guarded]:
-        message = f"the result has a new {some(stale)}, but a job never replaces a file that your tools might run"
-        fix = f"{again} --out NEW_DIRECTORY saves all files; read them there, and copy them over"
+    if lost := [file.path for file in saved if file.how == "withheld" and file.is_guarded]:
+        message = f"the result has a new {some(lost)}, which is not saved here because your tools might run it"
+        fix = f"{again} to save all files; read them there, and copy them over"
         return InvalidField(printable(message), field="out", fix=fix)
     if not (kept := [file for file in saved if file.how == "beside" and not (file.is_folded or file.is_copy)]):
         return None
     if all(file.is_guarded for file in kept):
         cause = "which has changed since the job began, or which the job did not have"
     else:
-        cause = "which is a script, or may not be the file that the job wrote to"
+        cause = "which is a script or a link, or may not be the file that the job wrote to"
     paths = some([file.path for file in kept])
     message = f"the result is in {some([str(file.place) for file in kept])}, and did not replace {paths}, {cause}"
     return InvalidField(printable(message), field="out", fix="compare them, and give the right one that name")
@@ -228,13 +241,15 @@ class _SavePlanner:
         for path in sorted(allowed):
             require_folders(self._root, Path(self._names.fit(path)), rules.allow_link)
         self._separated = self._names.separate(allowed)
-        self.users_files: list[Path] = []
-        """The files to replace, except earlier results of the same project."""
+        self.users_files: dict[Path, bytes] = {}
+        """The files to replace, except earlier results of the same project, each with the SHA-256 of its successor."""
         self.doubted_files: set[Path] = set()
         """Those of them that the plain program might have kept."""
 
     def _is_auto_run(self, path: str) -> bool:
         inner = re.sub(r"^(\.\./)+", "", path)
+        if self._rules.is_local:
+            return bool(_OF_GIT.search(LOOSEST.fold(inner)))
         if _AUTO_RUN_FILES.search(inner) or (IS_WINDOWS and _AUTO_RUN_FILES_OF_WINDOWS.search(inner)):
             return True
         if not _AUTO_RUN_FILES_IN_ANY_CASE.search(LOOSEST.fold(inner)):
@@ -246,9 +261,8 @@ class _SavePlanner:
         """Return where and how to save one file. `right` says whether it may replace the file at its own path."""
         place = self._root / self._names.fit(path)
         if path not in self._separated:
-            # Hidden files are mostly the caches of tools, so an old one is no wrong result.
-            is_stale = not _HIDDEN.search(path) and place.is_file() and not _has_content(place, self._files[path])
-            return SavedFile(path, place, "withheld", is_guarded=is_stale)
+            is_missed = not _OF_TOOLS.search(path) and not _has_content(place, self._files[path])
+            return SavedFile(path, place, "withheld", is_guarded=is_missed)
         if self._separated[path] != path:
             # A directory for results is updated as usual, if only the disk has changed the name.
             safe = self._separated[path]
@@ -267,7 +281,7 @@ class _SavePlanner:
         given = "no" if place.is_dir() else right(place)
         is_replaced_here = given == "yes" and self._rules.may_replace_here(path, place)
         if is_replaced_here or (given != "no" and self._out is not None):
-            self.users_files.append(place)
+            self.users_files[place] = hash_content(self._files[path])
             if given == "unknown":
                 self.doubted_files.add(place)
             return SavedFile(path, place, "replaced")

@@ -26,19 +26,21 @@ _BENEATH = {"numpy": "contourpy matplotlib pandas scikit-learn scipy statsmodels
 """Each key does the computing for the listed packages, so its version matters even if no script imports it."""
 
 
-class OtherPython(UnmetPin):
-    """Raised if only its version of Python rules out a WebAssembly runtime. `--runtime` overrides this check."""
+class OtherEnvironment(UnmetPin):
+    """Raised if only its Python or the user's installed packages rule out a WebAssembly runtime, which `--runtime`
+    overrides. `what` names the difference."""
 
-    def __init__(self, message: str, runtime: str) -> None:
-        self.way_out = f"accept the Python of WebAssembly with --runtime {runtime}"
-        super().__init__(message, field="python", fix=f"use the runtime native, or {self.way_out}")
+    def __init__(self, message: str, runtime: str, what: str = "Python", field: str = "python") -> None:
+        self.way_out = f"accept the {what} of WebAssembly with --runtime {runtime}"
+        super().__init__(message, field=field, fix=f"use the runtime native, or {self.way_out}")
 
 
 class PinChecks:
     """Checks WebAssembly runtimes against the versions that a project names.
 
     `imported` names the packages that the script imports, and `packages` are those sent with the job. `kernel` is the
-    Python version that a notebook records. The job must also have the `required` packages.
+    Python version that a notebook records, or that of an environment which `is_activated`. The job must also have the
+    `required` packages.
     """
 
     def __init__(
@@ -48,7 +50,10 @@ class PinChecks:
         packages: Mapping[str, Package],
         kernel: PythonRequest | None,
         required: Collection[str] = (),
+        *,
+        is_activated: bool = False,
     ) -> None:
+        self._is_activated = is_activated
         self._files = files
         self._imported = {*imported, *(name for name, users in _BENEATH.items() if set(imported) & set(users.split()))}
         self._imported.update(required)
@@ -76,7 +81,7 @@ class PinChecks:
         elif nearest:
             note(ImportantNote(f"with --nearest-versions, the job runs although {'; '.join(found)}"))
         elif able:
-            raise OtherPython(found[0], best.name)
+            raise OtherEnvironment(found[0], best.name)
         else:
             raise UnmetPin(
                 found[0], field="dependencies", fix=Fix("use the runtime native, or accept that with ", NEAREST)
@@ -97,8 +102,8 @@ class PinChecks:
             )
         return same or runtimes
 
-    def warn_of_installed(self, runtimes: list[PublishedRuntime], note: Callable[[str], None]) -> None:
-        """Name the packages whose versions differ from those of the activated environment, which are no pins."""
+    def require_installed(self, runtimes: list[PublishedRuntime]) -> None:
+        """Raise OtherEnvironment if a package would have another version than in the activated environment."""
         versions = sorted({pair for runtime in runtimes for pair in self._list_versions(runtime).items()})
         if not versions:
             return
@@ -109,8 +114,8 @@ class PinChecks:
         installed = {name: one.version for name, one in environment.distributions.items()}
         others = [(name, ours) for name, ours in versions if installed.get(name, ours) != ours]
         if listed := some([f"{name} {ours} (not {installed[name]})" for name, ours in others]):
-            text = f'unlike your environment "{environment.name}", the job has {listed}'
-            note(ImportantNote(f"{text}; to keep your versions, use --runtime native"))
+            message = f'unlike your environment "{environment.name}", WebAssembly has {listed}'
+            raise OtherEnvironment(message, runtimes[0].name, "versions", field="dependencies")
 
     def _list_versions(self, runtime: PublishedRuntime) -> dict[str, str]:
         versions = {name: runtime.packages[name] for name in sorted(self._imported & runtime.packages.keys())}
@@ -121,8 +126,10 @@ class PinChecks:
         for request in requests:
             if request.place != COMMAND and not request.allows(runtime.runtime.version):
                 yield f"{request}, but the runtime is {runtime.title}"
-        if self._kernel and self._kernel.versions.startswith("2") and not requests:
-            yield f"{self._kernel.place} is for Python {self._kernel.versions}, but the runtime is {runtime.title}"
+        kernel = self._kernel
+        is_binding = kernel and not requests and (self._is_activated or kernel.versions.startswith("2"))
+        if kernel and is_binding and not kernel.allows(runtime.runtime.version):
+            yield f"{kernel.place} is for Python {kernel.versions}, but the runtime is {runtime.title}"
 
     def _find_conflicts(self, runtime: PublishedRuntime) -> Iterator[str]:
         files = self._files

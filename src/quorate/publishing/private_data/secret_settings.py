@@ -10,7 +10,7 @@ from itertools import pairwise
 from quorate.bundle.format import NativeRuntime, Recipe
 from quorate.errors import ContradictoryOptions, Fix, Options, PolicyRefused
 from quorate.files.file_formatting import printable
-from quorate.model.demands import KNOWN_SEED
+from quorate.model.demands import SCRIPT_WORDS
 from quorate.scripts.excluded_files import PRIVATE_KEY, has_password_in_address
 from quorate.scripts.steps.job_step import split_command
 
@@ -46,9 +46,9 @@ def require_no_secret_arguments(
     The same holds for the values of `variables`, which are spelled as for `--env`.
     The error does not repeat the value. Raises ContradictoryOptions for any other name in `allow`.
     """
-    if unknown := sorted(set(allow) - {SECRET_ARGUMENT, KNOWN_SEED}):
+    if unknown := sorted(set(allow) - {SECRET_ARGUMENT, *SCRIPT_WORDS}):
         message = f"{unknown[0][:40]!r} is not something that a bundle or a saved command can allow"
-        limit = f"{SECRET_ARGUMENT} or {KNOWN_SEED}"
+        limit = ", ".join((SECRET_ARGUMENT, *SCRIPT_WORDS))
         raise ContradictoryOptions(message, field="allow", limit=limit, fix="correct the name, or omit it")
     if SECRET_ARGUMENT not in allow and (what := _find_secret(words) or _find_secret_in_variables(variables)):
         message = f"{what}, and {place} would show it to everyone who gets a copy"

@@ -1,7 +1,7 @@
 """Names the variables and paths that a run looked for in vain, and that exist on the machine that started the run.
 
 With them, the run might have taken another branch. The lookups come from the observation of all processes, so they
-include those of libraries. Nothing here reads the value of a variable or the content of a file.
+include those of libraries. No note has the value of a variable or the content of a file.
 """
 
 from __future__ import annotations
@@ -16,27 +16,9 @@ from quorate.files.file_formatting import plural, printable, some
 from quorate.files.user_notes import LACKED_BY_JOB, ReaderNote, note_unsent_variables
 from quorate.publishing.projects.project_results import ProjectRun
 from quorate.scripts.excluded_files import has_secret_name
+from quorate.scripts.settings.user_variables import list_settings
 
 NAMES_MAX = 8
-_HARMLESS_VARIABLES = re.compile(
-    "|".join(
-        (
-            # The terminal, the desktop and the account. A loose pattern would hide a setting such as COLOR_THRESHOLD.
-            r"TERM|TERMINFO(_DIRS)?|TERM_PROGRAM(_VERSION)?|TERMCAP|COLUMNS|LINES|TMUX(_PANE)?|VSCODE_\w+",
-            r"(NO|FORCE)_COLOR|COLORTERM|COLORFGBG|CLICOLOR(_FORCE)?|(LS|GREP|GCC|PYTHON)_COLORS",
-            r"(WAYLAND_)?DISPLAY|DESKTOP_SESSION|GNOME_DESKTOP_SESSION_ID|XDG_\w+|DBUS_\w+|SSH_\w+",
-            r"(MAN|GIT_)?PAGER|EDITOR|VISUAL|BROWSER|LESS(OPEN|CLOSE)?|SHELL|SHLVL|PS1|_",
-            r"USER|USERNAME|LOGNAME|HOSTNAME|CI",
-            # A job has its own directories, locale and time zone. Other notes say where those matter.
-            r"HOME|PATH|PWD|OLDPWD|TMP|TEMP|TMPDIR|\w*CACHE_?DIR|LANG|LANGUAGE|LC_\w+|TZ|TZDIR|QUORATE_\w+",
-            # These lead to the packages, which the job has in another place.
-            r"_?(CONDA|MAMBA|PIXI|PIP|UV|PYENV|RENV)_\w+|VIRTUAL_ENV\w*|PYTHONPATH|R_LIBS\w*|LD_LIBRARY_PATH",
-            # A job has no network, and a fixed number of cores.
-            r"(?i:(https?|ftp|all|no)_proxy)|(OPEN)?SSL_\w+|\w+_CA_(BUNDLE|CERTS)|\w+_(NUM|MAX)_THREADS",
-            r"PYTHON(UNBUFFERED|DONTWRITEBYTECODE|NOUSERSITE|STARTUP|FAULTHANDLER)|RUST_BACKTRACE",
-        )
-    )
-)
 _HARMLESS_PATHS = re.compile(
     "|".join(
         (
@@ -81,9 +63,9 @@ def _is_private(path: str) -> bool:
 
 
 def _list_variables(run: ProjectRun) -> list[str]:
-    observed = {name for step in run.steps for name in step.result.unset if not _HARMLESS_VARIABLES.fullmatch(name)}
+    observed = {name for step in run.steps for name in step.result.unset}
     sent = {entry.partition("=")[0] for entry in run.task.workspace.environment}
-    return sorted(observed.difference(run.list_recorded("variables")).intersection(os.environ) - sent)
+    return sorted(observed.difference(run.list_recorded("variables")).intersection(list_settings(sent)))
 
 
 def _list_paths(run: ProjectRun) -> list[str]:

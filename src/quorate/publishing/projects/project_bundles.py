@@ -42,6 +42,7 @@ from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
 from quorate.files.project_files import SAVED_COMMAND_FILE
 from quorate.files.user_notes import ImportantNote, ReaderNote
+from quorate.model.demands import KNOWN_SEED
 from quorate.model.runs.large_files import LocalFile
 from quorate.model.runs.trap import RunStatus
 from quorate.model.runs.workspace import RunInput
@@ -214,7 +215,7 @@ class ProjectBundleMaker(BundleMaker):
         report_differences(project.record, self._progress)
         contents = BundleContents(run, recipe, candidate.placeholders, self._path)
         contents.withhold(self._consent, project.record, project.runner.out)
-        if contents.private and not project.request.allows_known_seed:
+        if contents.private and KNOWN_SEED not in project.request.allow:
             self._require_secret_seeds(project, attempt)
         recipe = contents.review(self._consent, self._progress, agreed)
         recipe = run_blocking(carry_sources(recipe, contents.private_contents, self._progress))

@@ -23,6 +23,7 @@ from quorate.execute.native.step_chain import list_recorded
 from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import name_of
 from quorate.files.project_files import LOCK_FILE
+from quorate.files.undo import move_outdated
 from quorate.files.user_notes import ImportantNote
 from quorate.model.runs.step_array import ELEMENTS_FOLDER
 from quorate.publishing.making import LocalRunner
@@ -148,7 +149,21 @@ def save_results(record: ProjectRecord, run: ProjectRun, runner: LocalRunner, ch
         record.stamp_own_file(name)
     record.save()
     record.saved_paths.update(map(job.path_of, own) if job else ())
+    if run.steps[0].folder and run.ran.elements[0].ok:
+        _move_other_elements(record, {*read, *(os.path.relpath(file.place) for file in saved)}, runner)
     return [file._replace(difference=compared.get(file.path, "")) for file in saved]
+
+
+def _move_other_elements(record: ProjectRecord, used: Collection[str], runner: LocalRunner) -> None:
+    """Move away the unedited results of earlier arrays, which `cat elements/*/*` would mix with the `used` files."""
+    top = Path(os.path.relpath((runner.out or Path()) / ELEMENTS_FOLDER))
+    others = (name for name in record.state.files if top in Path(name).parents and name not in used)
+    if places := [Path(name) for name in others if record.is_own_file(name)]:
+        move_outdated(places, top)
+        names = some(sorted(map(str, places)), 3)
+        runner.progress(
+            "note", ImportantNote(printable(f"removed the outdated {names}; quorate undo brings that back"))
+        )
 
 
 def check_links(record: ProjectRecord, request: RunRequest, draft: Draft, runner: LocalRunner) -> None:

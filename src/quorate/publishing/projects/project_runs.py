@@ -57,6 +57,7 @@ from quorate.execute.waiting import run_blocking
 from quorate.files.file_formatting import plural, printable, some
 from quorate.files.job_paths import name_of
 from quorate.files.user_notes import ImportantNote, WaitingNote
+from quorate.model.demands import KNOWN_SEED
 from quorate.model.runs.large_files import LargeFile, LocalFile
 from quorate.model.runs.run_settings import SEPARATE_STEPS_FILE, Step
 from quorate.model.runs.step_array import ARRAY_FILE, ELEMENTS_FOLDER, StepArray
@@ -113,6 +114,8 @@ class ProjectChoices(NamedTuple):
     beside_step: Callable[[ProjectRun, ProjectRecord, NativeScripts, str], Awaitable[None]] | None = None
     """Runs in parallel with each step. It gets the run so far, the record, the engine and a result directory."""
     place: Place = HERE
+    user_variables: Sequence[str] | None = None
+    """On a remote host, the value for `RunRequest`."""
     wants_plain_run: bool = False
     """Whether publishing also runs the command outside the sandbox. Only the user may ask for that, never a file."""
     may_withhold: bool = False
@@ -505,7 +508,7 @@ class Project:
         require_combined(run.steps)
         has_named_seeds = self._choices.array and self._choices.array.seeds
         draws_secrets = any(step.folder and has_drawn_secrets(step.result) for step in run.steps)
-        if has_named_seeds and draws_secrets and not self._request.allows_known_seed:
+        if has_named_seeds and draws_secrets and KNOWN_SEED not in self._request.allow:
             raise describe_known_seed("the script drew secret random numbers", run.steps[0].name)
         for line in list_warnings(run.steps):
             self.runner.progress(
@@ -516,7 +519,8 @@ class Project:
             present = {
                 path.relative_to(top).as_posix() for path in (top / ELEMENTS_FOLDER).rglob("*") if path.is_file()
             }
-            if old := sorted(present - run.ran.elements[0].files.keys()):
+            others = present - run.ran.elements[0].files.keys()
+            if old := sorted(name for name in others if not self.record.is_own_file(os.path.relpath(top / name))):
                 self.runner.progress("note", ImportantNote(f"these files are not from this run: {some(old, 3)}"))
 
     def _explain_failure(self, run: ProjectRun) -> None:

@@ -1,5 +1,6 @@
 """The activated environment decides on a job's Python, and serves the modules that a run has missed."""
 
+import contextlib
 import sys
 from pathlib import Path
 
@@ -11,11 +12,12 @@ from quorate.client.drafting.unsent_files import RunAgain
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
 from quorate.environments.projects.local_pythons import activated_python
+from quorate.environments.version_options import UnmetPin
 from quorate.errors import UnreadableFile, UnsentFiles
 from quorate.execute.native import host_requirements
 from quorate.execute.runtimes.published import published
-from quorate.files.user_notes import ImportantNote
 from quorate.model.runs.workspace import RunFile
+from quorate.scripts.languages.python import script
 from quorate.scripts.languages.shell.commands import programs_named_in
 from quorate.scripts.steps.job_step import command_step
 from quorate.scripts.steps.named_files import files_named_in
@@ -39,21 +41,25 @@ def record_of(draft, kind, text):
     return RunRecord(draft.origin, [Element(0, "success", 0, b"", record=f"{kind}\0{text}\0".encode())])
 
 
-def test_the_activated_python_prefers_native_and_webassembly_says_that_it_differs():
+def test_the_activated_python_prefers_native_and_webassembly_needs_to_be_named():
     lanes = draft_of().lanes
     assert lanes.prefers_native
-    (line,) = [line for line in lanes.webassembly.pack().notes if isinstance(line, ImportantNote)]
-    assert "not on 3.10 as the environment old" in line
+    with pytest.raises(UnmetPin, match=r"the environment old is for Python 3\.10.*--runtime python"):
+        lanes.webassembly.pack()
+    assert draft_of(runtime="python").input
 
 
 @pytest.mark.parametrize("is_same", [False, True])
-def test_webassembly_names_a_package_whose_installed_version_it_lacks(is_same):
+def test_webassembly_is_refused_if_it_lacks_the_installed_version_of_a_package(is_same, monkeypatch):
     ours = published()[-1].packages["numpy"]
     version = ours if is_same else "1.21.0"
     record = f"old/lib/python3.10/site-packages/numpy-{version}.dist-info"
     write({f"{record}/METADATA": f"Name: numpy\nVersion: {version}\n", f"{record}/RECORD": "", "b.py": "import numpy"})
-    notes = [line for line in draft_of().lanes.webassembly.pack().notes if "unlike your environment" in line]
-    assert [f"numpy {ours} (not 1.21.0)" in line for line in notes] == ([] if is_same else [True])
+    monkeypatch.setattr(script, "activated_python", lambda: None)  # as if it had the Python of WebAssembly
+    refusal = pytest.raises(UnmetPin, match=rf"numpy {ours} \(not 1\.21\.0\).*--runtime python")
+    with contextlib.nullcontext() if is_same else refusal:
+        assert draft_of().lanes.webassembly.pack().choices
+    assert draft_of(runtime="python").input
 
 
 def test_the_environment_of_quorate_itself_changes_nothing(monkeypatch):
@@ -62,7 +68,8 @@ def test_the_environment_of_quorate_itself_changes_nothing(monkeypatch):
     assert not draft_of().lanes.prefers_native
 
 
-def test_a_module_that_the_environment_has_makes_the_job_run_again_once():
+def test_a_module_that_the_environment_has_makes_the_job_run_again_once(monkeypatch):
+    monkeypatch.setattr(script, "activated_python", lambda: None)  # as if it had the Python of WebAssembly
     draft = draft_of(readers="")
     record_of(draft, "imports", "unknown").require_complete(draft.on_unsent)
     with pytest.raises(RunAgain) as again:

@@ -28,7 +28,7 @@ from quorate.cli.terminal import confirmation, render
 from quorate.client.local.local_run import RanHere
 from quorate.client.results.array_elements import Element
 from quorate.files.file_formatting import some
-from quorate.model.demands import KNOWN_SEED
+from quorate.model.demands import KNOWN_SEED, SCRIPT_WORDS
 from quorate.model.units import HOUR_MS
 from quorate.products.requests.client.admission import list_unknown_wheels, require_equal_tables, require_only_mocks
 from quorate.products.requests.client.output_checks import check_unread
@@ -227,7 +227,11 @@ def new(
     wanted: RequestOptions,
     script: ScriptOptions = NO_OPTIONS,
     allow: Annotated[
-        tuple[str, ...], Parameter(help="secret-argument: include an argument that looks like a password.")
+        tuple[str, ...],
+        Parameter(
+            help="secret-argument: include an argument that looks like a password. unsent-variables: the script does "
+            "not get a variable that it reads and that you have set."
+        ),
     ] = (),
     output: OutputOptions = PLAIN,
 ) -> int:
@@ -249,7 +253,8 @@ def new(
     mocks = tuple(f"{table.path}={folders[0] / table.path}" for table in owners[0].description.tables)
     options = JobOptions(**dataclasses.asdict(dataclasses.replace(script, file=(*mocks, *script.file))))
     require_honoured(Mode.BUNDLE, list_typed(options))
-    options = dataclasses.replace(options, allow=(KNOWN_SEED,))  # only the real run's numbers must be secret
+    # Only the real run's numbers must be secret.
+    options = dataclasses.replace(options, allow=(KNOWN_SEED, *(word for word in allow if word in SCRIPT_WORDS)))
     require_script(program[0], program[1:])
     require_no_secret_arguments(list_typed_arguments(program[1:], script.then), allow, "the request", script.env)
     with tempfile.TemporaryDirectory() as folder:

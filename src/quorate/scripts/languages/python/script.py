@@ -191,8 +191,8 @@ def packed_for(
     read.report([*missing, *sources.problems], note)
     checks = _pin_checks(read, project, chosen, required)
     best = checks.fitting(best, importer.versions.nearest, note, is_named=bool(runtime))
-    if not (runtime or importer.has_block or script.function):
-        checks.warn_of_installed(best, note)
+    if not (runtime or importer.has_block or script.function or script.is_uploaded or importer.versions.nearest):
+        checks.require_installed(best)
     for line in describe_unread([project], project.python_paths, None if runtime else JobLanguages()):
         note(ImportantNote(line))
     files = sources.files | {PACKAGES + path: content for path, content in packages.items()}
@@ -215,7 +215,9 @@ def _pin_checks(
     read: ReadScript, project: ProjectFiles, packages: Mapping[str, Package], required: Sequence[str]
 ) -> PinChecks:
     modules = {one.name for one in read.foreign if one.reach} - _IN_EVERY_JOB
-    return PinChecks(project, set(map(package_of, modules)), packages, read.recorded_python, required)
+    python = read.recorded_python
+    is_activated = not (read.script.notebook and read.script.notebook.python_version)
+    return PinChecks(project, set(map(package_of, modules)), packages, python, required, is_activated=is_activated)
 
 
 def report_problems(problems: list[ScriptProblem], note: Callable[[str], None]) -> None:

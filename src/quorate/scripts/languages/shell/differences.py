@@ -23,6 +23,7 @@ _COMMENT = r"(?m)(^|\s)#.*$"
 _USE = r"(?<!\\)\$[{(]?([A-Za-z_]\w*)"  # a reference to a variable
 _ASSIGNMENT = r"(?m)(?:^[ \t]*(?:export[ \t]+)?|;[ \t]*)([A-Za-z_]\w*) *:?=(?![^\n]*\$[{(]?\1\b)"
 """An assignment that does not use the old value. make's `?=` keeps that value, so it does not match."""
+_BINDING = r"\b(?:for|read(?: +-\w+)*|(?:local|declare|readonly)(?: +-\w+)*) +([A-Za-z_]\w*(?: +[A-Za-z_]\w*)*)"
 _UNSORTED_FIND = r"(?m)\b(find|grep -\w*[rR]\w*) (?![^\n]*(\bsort\b|\bwc\b|-delete\b))"
 _TESTS_PROGRAM = r"\b(?:which|command -v|type -[pP]) +([\w.+-]+)"
 _TESTS_PERMISSIONS = r"(\[|\btest)( !)? -x |\bstat [^\n]*%[aA]|-perm\b|-executable\b"
@@ -30,11 +31,19 @@ _DRAWS_IN_AWK = r"\bawk [^|]*\brand\(\)"
 _COLLATES = r"(?m)\b(sort|ls|comm|join)\b(?! -[nghV])|\s[\w./-]*(/\*|\*[\w.])"  # depends on the sort order
 
 
+def list_used_variables(text: str) -> set[str]:
+    """Return the variables that shell scripts and Makefiles seem to take from the environment."""
+    code = re.sub(_COMMENT, "", text)
+    bound = {name for names in re.findall(_BINDING, code) for name in names.split()}
+    return set(re.findall(_USE, code)) - set(re.findall(_ASSIGNMENT, code)) - bound - _SHELL_VARIABLES
+
+
 def list_shell_differences(text: str, sent_variables: Collection[str]) -> Iterator[ReaderNote]:
     """Yield the warnings for the text of a job's shell scripts and Makefiles."""
     code = re.sub(_COMMENT, "", text)
-    used = set(re.findall(_USE, code)) - set(re.findall(_ASSIGNMENT, code)) - _SHELL_VARIABLES
-    if unsent := sorted(name for name in used if name in os.environ and name not in sent_variables):
+    if unsent := sorted(
+        name for name in list_used_variables(text) if name in os.environ and name not in sent_variables
+    ):
         yield note_unsent_variables("the script uses", unsent, f"--env {unsent[0]}")
     if re.search(_UNSORTED_FIND, code):
         yield ReaderNote(
