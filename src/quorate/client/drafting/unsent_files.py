@@ -215,14 +215,22 @@ def with_downloads(request: RunRequest, script: str, attempts: Sequence[Unsent],
     fetched = _list_fetched(request.downloads)
     urls = [each.source for each in attempts if each.network == "url" and each.source not in fetched]
     if not urls or request.command_with is None or len(urls) > ADDRESSES_MAX:
-        option = f"--allow {NO_NETWORK}" if request.command_with else f"allow=[{NO_NETWORK!r}]"
-        raise unreached_error(script, attempts, f"{SEND_DOWNLOAD}, or accept the result with {option}")
+        raise unreached_error(
+            script, attempts, f"{SEND_DOWNLOAD}, or accept the result with {_name_acceptance(request)}"
+        )
     if not _has_consent(request, script, urls, own_words):
         fix = f"to fetch it on this machine, type: {request.command_with(['--fetch'])}"
         if request.fetch and not request.ask:
             fix = "run the command in a terminal and confirm the download, because only the providers report that URL"
-        raise unreached_error(script, attempts, f"to accept the result, add --allow {NO_NETWORK}; {fix}")
+        raise unreached_error(script, attempts, f"to accept the result, add {_name_acceptance(request)}; {fix}")
     return replace(request, downloads=_fetch_all(request, urls))
+
+
+def _name_acceptance(request: RunRequest) -> str:
+    """Return the option that accepts a run without the network. A bundle can record only --skip-missing for readers."""
+    if request.is_project and not request.fetch:
+        return "--skip-missing" if request.command_with else "skip_missing=True"
+    return f"--allow {NO_NETWORK}" if request.command_with else f"allow=[{NO_NETWORK!r}]"
 
 
 def _has_consent(request: RunRequest, script: str, urls: Sequence[str], own_words: str) -> bool:
