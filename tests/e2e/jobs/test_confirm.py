@@ -217,7 +217,8 @@ def test_a_lie_does_not_become_final_while_its_input_is_away(typed, network, mon
     away.rename("away")
     set_way(network, "honest", *range(3, 7))
     finish(typed, line)
-    assert (Path("elements") / away.stem / "printed-output.txt").read_text() == LIE
+    (outdated,) = Path(".outdated-elements").glob(f"*/{away.stem}")
+    assert (outdated.rename(Path("elements") / away.stem) / "printed-output.txt").read_text() == LIE
     Path("away").rename(away)
     set_way(network, "honest", 1, 2)
     typed(f"run --each '{pattern}' --proof confirm show.wat")

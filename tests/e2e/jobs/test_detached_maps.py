@@ -145,7 +145,7 @@ def test_a_retry_changes_only_limits_and_the_odds_are_printed(capfd, monkeypatch
     calls = locate.options(files=["table.txt"]).spawn_map([0])
     assert "operators collude, all results can be wrong" in capfd.readouterr().err
     with pytest.raises(errors.InvalidField, match="can change only"):
-        calls.retry(seed=7)
+        calls.retry(seed=8)
     assert (list(calls.retry(hours=2, memory_mib=512).failed()), len(calls.jobs)) == ([0], 2)
     Path("table.txt").write_text("second")
     with pytest.raises(errors.UnreadableFile, match="has changed since the map began"):

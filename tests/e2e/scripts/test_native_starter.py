@@ -114,7 +114,7 @@ with tempfile.TemporaryDirectory(dir=".") as folder, tempfile.NamedTemporaryFile
     ],
 )
 def test_what_a_job_lacks_is_said(source, said):
-    element, log, notes = native(source)
+    element, log, notes = native(source, allow=["unsent-variables"])
     assert (element.exit_code, said in notes) == (0, True), log + notes
 
 

@@ -308,7 +308,7 @@ def test_changed_content_is_never_sealed_under_an_earlier_key(file: Path) -> Non
         change = after_first_chunk("sending", lambda: file.write_bytes(CONTENT[:-1] + bytes([CONTENT[-1] ^ 1])))
         with pytest.raises(UnreadableFile, match="changed while it was read"):
             await client.add_data(file, progress=change)
-        keys = {(await client.data("trips")).key}
+        keys = {(await client.data("trips", allow=["old-data"])).key}
         for fresh in (False, True):
             again = await client.add_data(file, fresh=fresh)
             assert (again.replaced, again.sent_bytes) == (True, STORED)
