@@ -24,8 +24,8 @@ from quorate.cli.options.modes import Mode
 from quorate.cli.options.option_checks import SCOPES
 from quorate.cli.terminal import confirmation
 from quorate.cli.warm.front import _may_be_warm, _runs_here
-from quorate.errors import InvalidField
-from quorate.publishing.saved_command import SavedCommand
+from quorate.errors import BadText, InvalidField
+from quorate.publishing.saved_command import SavedCommand, read_command
 
 FILE = Path("quorate.toml")
 CLOCK_MS = 1_900_000_000_123
@@ -93,9 +93,16 @@ def test_each_key_is_an_option_with_its_default_and_none_is_for_a_network() -> N
         "clock",
     }
     savable = {name for name, scope in SCOPES.items() if Mode.SAVE in scope.modes}
-    assert savable - keys.keys() == {"allow", "arg", "bundle", "save", "force", "new_clock", "plain_run", "on", "slurm"}
+    assert savable - keys.keys() == {"arg", "bundle", "save", "force", "new_clock", "plain_run", "on", "slurm"}
     assert keys.keys() & SCOPES.keys() <= savable
     assert "bundle" not in keys
+
+
+@pytest.mark.parametrize("word", ["known-seed", "secret-argument", "old-data", "sim-enclave"])
+def test_a_saved_command_cannot_allow_what_needs_consent(word) -> None:
+    Path("quorate.toml").write_text(f'program = "a.py"\nallow = ["no-network", "{word}"]')
+    with pytest.raises(BadText, match="allow"):
+        read_command()
 
 
 @pytest.mark.parametrize("option", ["--save", "--force", "--new-clock", "--new_clock", "--disclose x", "--saves"])
