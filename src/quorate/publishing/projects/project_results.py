@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import cache, partial
 from pathlib import Path
 from typing import NamedTuple
@@ -132,12 +132,7 @@ def save_results(record: ProjectRecord, run: ProjectRun, runner: LocalRunner, ch
         private.update(find_private_results(record), read if record.withheld or read_decisions().withheld else ())
         record.save()
 
-    def is_expected(path: str) -> bool:
-        """Return whether the result may be saved there. Any directory that git tracks is allowed."""
-        folder = os.path.dirname(os.path.abspath(name_of(path)))
-        return checked.is_expected(path) or folder in list_tracked_folders()
-
-    list_tracked_folders = cache(lambda: set(map(os.path.dirname, list_tracked())))
+    is_expected = _expect_tracked_folders(checked)
     rules = OwnRules(
         is_own=is_own,
         equivalent=equivalent,
@@ -149,13 +144,23 @@ def save_results(record: ProjectRecord, run: ProjectRun, runner: LocalRunner, ch
         record.stamp_own_file(name)
     record.save()
     record.saved_paths.update(map(job.path_of, own) if job else ())
-    if run.steps[0].folder and run.ran.elements[0].ok:
-        _move_other_elements(record, {*read, *(os.path.relpath(file.place) for file in saved)}, runner)
+    _move_other_elements(record, run, saved, runner)
     return [file._replace(difference=compared.get(file.path, "")) for file in saved]
 
 
-def _move_other_elements(record: ProjectRecord, used: Collection[str], runner: LocalRunner) -> None:
-    """Move away the unedited results of earlier arrays, which `cat elements/*/*` would mix with the `used` files."""
+def _expect_tracked_folders(checked: RunRecord) -> Callable[[str], bool]:
+    """Return the test whether a result may be saved at its path. Any directory that git tracks is allowed."""
+    list_folders = cache(lambda: set(map(os.path.dirname, list_tracked())))
+    return lambda path: checked.is_expected(path) or os.path.dirname(os.path.abspath(name_of(path))) in list_folders()
+
+
+def _move_other_elements(
+    record: ProjectRecord, run: ProjectRun, saved: Sequence[SavedFile], runner: LocalRunner
+) -> None:
+    """After an array, move away the unedited results of earlier ones, which `cat elements/*/*` would include."""
+    if not (run.steps[0].folder and run.ran.elements[0].ok):
+        return
+    used = {*run.input_names, *(os.path.relpath(file.place) for file in saved)}
     top = Path(os.path.relpath((runner.out or Path()) / ELEMENTS_FOLDER))
     others = (name for name in record.state.files if top in Path(name).parents and name not in used)
     if places := [Path(name) for name in others if record.is_own_file(name)]:
