@@ -180,6 +180,18 @@ def test_a_batch_of_an_earlier_release_keeps_its_entry_point(batch, stored, entr
     assert decode(drafts.draft([2]).input, RunInput).workspace.name == command
 
 
+def test_a_result_is_recorded_in_a_directory_whose_name_is_not_utf8(batch, monkeypatch):
+    os.mkdir(b"caf\xe9")
+    monkeypatch.chdir(os.fsdecode(b"caf\xe9"))
+    Path("a.txt").write_text("a")
+    runs = find_files("*.txt", Path("elements"))
+    drafts = SimpleNamespace(runs=runs, names=["a"], code="c", settings="", packages={}, skips_missing=False)
+    with open_results(drafts, None) as results:
+        results.save(0, Element(0, "success", 0, b"7"), None, "", 0)
+    with open_results(drafts, None) as results:
+        assert results.list_missing(is_forced=False) == []
+
+
 def test_a_changed_file_stops_only_its_own_run_from_being_drafted(batch):
     Path("show.wat").write_text(
         '(module (import "wasi_snapshot_preview1" "proc_exit" (func (param i32)))'

@@ -57,7 +57,7 @@ class SavedRun(msgspec.Struct, frozen=True):
     provisional_job: str = ""
     unfinished: dict[str, str] = {}
     code: str = ""
-    inputs: tuple[str, ...] = ()
+    inputs: tuple[bytes, ...] = ()
 
 
 class Ending(NamedTuple):
@@ -172,7 +172,7 @@ class FileResults:
         name = self._drafts.names[place] if is_done else ""
         terms = (self._drafts.settings, self._drafts.packages.get(place, ""), self._drafts.skips_missing)
         run = SavedRun(folder, name, stamps, paid_micro, *terms, provisional_job=job if self.are_provisional else "")
-        inputs = tuple(os.path.abspath(file.name) for file in self._drafts.runs[place].files)
+        inputs = tuple(os.fsencode(os.path.abspath(file.name)) for file in self._drafts.runs[place].files)
         run = msgspec.structs.replace(run, code=self._drafts.code, inputs=inputs)
         self._journal.add(run)
         if self.may_be_outvoted:  # this process may have to replace these files too
