@@ -93,7 +93,7 @@ class RunRequest:
     takes_variables: bool = False
     """Whether the script gets the user's variables that it reads. Only a run that nobody else sees may have that."""
     user_variables: Sequence[str] | None = None
-    """The names from `list_settings`, if this process has not got the user's environment, as on a host."""
+    """The names from `list_user_variables`, if this process has not got the user's environment, as on a host."""
     time_zone: str | None = None
     """For a project: the time zone to use instead of the local one, unless the variable TZ is given."""
     hidden_seed: int | None = field(default=None, repr=False)

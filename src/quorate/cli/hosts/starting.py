@@ -35,7 +35,7 @@ from quorate.publishing.projects.project_lock import choose_time_zone
 from quorate.scripts.excluded_files import is_tool_directory
 from quorate.scripts.job_files import placed
 from quorate.scripts.request import RunRequest
-from quorate.scripts.settings.user_variables import list_settings
+from quorate.scripts.settings.user_variables import list_user_variables
 from quorate.scripts.steps.job_step import split_command
 
 
@@ -194,7 +194,7 @@ def _add_record(order: Order, files: HostFiles, clock_ms: int | None, has_new_cl
         record.state.time_zone = choose_time_zone(record)
     unsent = [name for name in (*files.list_unsent(), *files.list_neighbours()) if not is_tool_directory(Path(name))]
     options = (order.options[0], order.options[1] | {"unsent": unsent})
-    order = replace(order, variables=tuple(list_settings()))
+    order = replace(order, variables=tuple(list_user_variables()))
     return replace(order, options=options, clock_ms=record.state.clock_ms, own_files=record.export_own_files())
 
 

@@ -67,7 +67,7 @@ from quorate.market.amount_formatting import in_credits
 from quorate.model.responses.views import Risk
 from quorate.model.runs.step_array import ELEMENTS_FOLDER
 from quorate.model.units import MicroCredits
-from quorate.scripts.settings.user_variables import list_settings
+from quorate.scripts.settings.user_variables import list_user_variables
 from quorate.verify.methods import OWN
 
 LOW_BALANCE = "your balance is below the highest price of one run, so one job runs at a time, with less fuel"
@@ -218,7 +218,7 @@ def build_order(
         image=fitted.draft.origin.image if fitted.draft.origin else None,
         checkpoint_exit_code=options.checkpoint_exit_code or 0,
         confirm=confirm,
-        variables=tuple(list_settings()),
+        variables=tuple(list_user_variables()),
         guesses_entrypoint=False,
     )
 

@@ -32,7 +32,7 @@ from quorate.scripts.job_files import listed, named_as, placed
 from quorate.scripts.languages.shell.language import SHELL
 from quorate.scripts.request import RunRequest
 from quorate.scripts.settings.host_settings import own_code
-from quorate.scripts.settings.user_variables import list_unsent_settings, with_variables
+from quorate.scripts.settings.user_variables import list_unsent_variables, with_variables
 from quorate.scripts.steps.job_step import JobStep, kind_of_file
 from quorate.scripts.steps.named_files import PYTHON_SUFFIXES
 from quorate.scripts.steps.step_files import needs_of_found_scripts
@@ -83,7 +83,7 @@ def origin_of(request: RunRequest, workspace: Workspace, steps: Sequence[JobStep
         skips_missing=request.needed == "skip",
         sites=tuple(map(os.fsencode, _find_sites(request, steps[0]))) if steps else (),
         allows_no_network=NO_NETWORK in request.allow,
-        unsent_variables=tuple(list_unsent_settings(request)) if steps else (),
+        unsent_variables=tuple(list_unsent_variables(request)) if steps else (),
         seen_modules=tuple(sorted(seen - set(request.modules))),
     )
 

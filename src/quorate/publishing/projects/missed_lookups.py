@@ -16,7 +16,7 @@ from quorate.files.file_formatting import plural, printable, some
 from quorate.files.user_notes import LACKED_BY_JOB, ReaderNote, note_unsent_variables
 from quorate.publishing.projects.project_results import ProjectRun
 from quorate.scripts.excluded_files import has_secret_name
-from quorate.scripts.settings.user_variables import list_settings
+from quorate.scripts.settings.user_variables import list_user_variables
 
 NAMES_MAX = 8
 _HARMLESS_PATHS = re.compile(
@@ -65,7 +65,7 @@ def _is_private(path: str) -> bool:
 def _list_variables(run: ProjectRun) -> list[str]:
     observed = {name for step in run.steps for name in step.result.unset}
     sent = {entry.partition("=")[0] for entry in run.task.workspace.environment}
-    return sorted(observed.difference(run.list_recorded("variables")).intersection(list_settings(sent)))
+    return sorted(observed.difference(run.list_recorded("variables")).intersection(list_user_variables(sent)))
 
 
 def _list_paths(run: ProjectRun) -> list[str]:

@@ -48,7 +48,7 @@ _LOOKUP = re.compile(
 """Matches where Python or R reads a variable by a literal name, also in the JSON of a notebook."""
 
 
-def list_settings(sent: Collection[str] = ()) -> list[str]:
+def list_user_variables(sent: Collection[str] = ()) -> list[str]:
     """Return the names of the user's variables that may change a result, without those that are `sent`."""
     names = (name for name in os.environ if name.isascii() and name.isidentifier() and name not in sent)
     return sorted(name for name in names if not (_HARMLESS.fullmatch(name) or _is_from_activation(os.environ[name])))
@@ -60,11 +60,11 @@ def _is_from_activation(value: str) -> bool:
     return bool(prefix) and (f"{prefix}/" in f"{value}/" or "-conda-linux-" in value)
 
 
-def list_unsent_settings(request: RunRequest) -> list[str]:
+def list_unsent_variables(request: RunRequest) -> list[str]:
     """Return the variables that the script of this request must not look for in vain."""
     if request.is_uploaded or UNSENT_VARIABLES in request.allow:
         return []
-    names = list_settings() if request.user_variables is None else request.user_variables
+    names = list_user_variables() if request.user_variables is None else request.user_variables
     return [name for name in names if name not in request.environment]
 
 
@@ -73,7 +73,7 @@ def with_named_variables(request: RunRequest, script: str, code: Sequence[RunFil
     named = {first or second for text in _read_own(code) for first, second in _LOOKUP.findall(text)}
     of_shells = (file for file in code if kind_of_file(Path(name_of(file.path))) in SHELL.kinds)
     named |= list_used_variables("\n".join(_read_own(of_shells)))
-    unsent = sorted(named.intersection(list_unsent_settings(request)))
+    unsent = sorted(named.intersection(list_unsent_variables(request)))
     return with_variables(request, script, unsent) if unsent else request
 
 

@@ -20,7 +20,7 @@ def add(chain, done):
     chain.add_step(done, lambda file: Path(file.path))
 
 
-def list_settings(commands, **settings):
+def list_user_variables(commands, **settings):
     chain = StepChain(steps_task(commands, SEPARATE, **settings))
     found = []
     while not chain.is_finished:
@@ -36,16 +36,16 @@ def test_steps_share_a_sandbox_unless_a_job_of_a_later_edition_asks_for_more():
 
 
 def test_each_step_has_its_own_seed_and_clock():
-    found = list_settings(["a.py", "b.py", "b.py", "b.py 2"], clock_ms=5000)
+    found = list_user_variables(["a.py", "b.py", "b.py", "b.py 2"], clock_ms=5000)
     assert (found[0].seed, len({one.seed for one in found})) == (SETTINGS["seed"], 4)
     assert [one.clock_ms for one in found] == [5000 + number * STEP_INTERVAL_MS for number in range(4)]
-    assert list_settings(["a.py 9", "b.py"])[1].seed == found[1].seed
-    assert list_settings(["a.py", "b.py"], seed=bytes([1]) * 32)[1].seed != found[1].seed
+    assert list_user_variables(["a.py 9", "b.py"])[1].seed == found[1].seed
+    assert list_user_variables(["a.py", "b.py"], seed=bytes([1]) * 32)[1].seed != found[1].seed
 
 
 def test_a_step_is_not_given_the_time_of_another_steps_script():
     times = tuple(FileTime(path, 7) for path in sorted(FILES))
-    found = list_settings(["a.py", "b.py"], file_times=times)
+    found = list_user_variables(["a.py", "b.py"], file_times=times)
     assert [[time.path for time in one.file_times] for one in found] == [
         ["a.py", "raw/eggs.txt"],
         ["b.py", "raw/eggs.txt"],
