@@ -112,7 +112,8 @@ def _is_log(step: Step, place: str) -> bool:
 def save_outputs(step: Step, result: quorate.Result, umask: int) -> None:
     """Download the result, and move only the declared outputs into the workflow. Raises QuorateError and OSError."""
     downloads = locate_work(step) / result.job  # files of an earlier job must not get into a directory output
-    paths = result.save(downloads)
+    # The job's remarks name what is lost, and a missing output fails the step.
+    paths = [path for path in result.save(downloads, allow=["lost-files"]) if not path.is_symlink()]
     executables = {downloads / os.fsdecode(name) for name in (downloads / EXECUTABLES_FILE).read_bytes().split(b"\0")}
     saved_ns = max(path.stat().st_mtime_ns for path in paths)
     for path in paths:

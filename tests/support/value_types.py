@@ -38,7 +38,7 @@ from quorate.model.program import Program
 from quorate.model.runs.large_files import LargeFiles
 from quorate.model.runs.run_settings import RunSettings
 from quorate.model.runs.tensors import Tensor
-from quorate.model.runs.workspace import RunFile, Segment, Symlink, Workspace
+from quorate.model.runs.workspace import InputTree, RunFile, Segment, Symlink, Workspace
 from quorate.model.serialization.cbor_layout import described
 from quorate.model.serialization.codec import VERSION, Value, type_tag
 from quorate.model.services.service_release import Release
@@ -336,7 +336,8 @@ def _of_declaration(made: dict[str, Any], place: str, full: bool) -> dict[str, A
 def _of_workspace(made: dict[str, Any], place: str, full: bool) -> dict[str, Any]:
     files = tuple(RunFile(f"notes/{at} é.txt", file.content) for at, file in enumerate(made["files"]))
     patterns = ("out/*.bam", "**/é?") if full else ()
-    return {"environment": ("LANG=C", "WORD=é") if full else (), "files": files, "vote_on": patterns}
+    tree = InputTree(("notes/0 é.txt",), ("empty é",), (Symlink("first é", "notes/0 é.txt"),)) if full else None
+    return {"environment": ("LANG=C", "WORD=é") if full else (), "files": files, "vote_on": patterns, "tree": tree}
 
 
 def _of_segment(made: dict[str, Any], place: str, full: bool) -> dict[str, Any]:

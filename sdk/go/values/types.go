@@ -2058,6 +2058,14 @@ type InputPart struct {
 	KeyCommitment Digest `json:"key_commitment"`
 }
 
+// What a job's files have besides their content: which are `executables`, the empty `folders`, and which files and
+// directories are only copies that stand for `symlinks`. An entry that does not fit the files has no effect.
+type InputTree struct {
+	Executables []string  `json:"executables"`
+	Folders     []string  `json:"folders"`
+	Symlinks    []Symlink `json:"symlinks"`
+}
+
 // Permission for the governor `sponsor` to admit up to `machines` machines of one `operator` with its invitation `id`,
 // until `expires_ms`. `roles` are as in `Register`. Only the role `node` lets a machine register a user.
 type InvitationTerms struct {
@@ -5058,15 +5066,17 @@ func (WithdrawOffer) ValueNoun() string { return "withdraw_offer" }
 // `environment` has entries of the form NAME=value. The files of `data` appear beside `files`, and are read-only. If
 // `vote_on` has patterns, the members vote only on the exit code and on the files that match one. With a `segment`,
 // the job is part of a chain, and its data sets may have hidden files, whose path is empty. The random numbers of a
-// module or a container depend on `seed`. A script has its seed among its settings instead.
+// module or a container depend on `seed`. A script has its seed among its settings instead. With a `tree`, the inputs
+// and the result are trees (docs/spec/trees.md), unless the job is a segment.
 type Workspace struct {
-	Name        string    `json:"name"`
-	Environment []string  `json:"environment"`
-	Files       []RunFile `json:"files"`
-	Data        []DataSet `json:"data"`
-	VoteOn      []string  `json:"vote_on"`
-	Segment     *Segment  `json:"segment"`
-	Seed        []byte    `json:"seed"`
+	Name        string     `json:"name"`
+	Environment []string   `json:"environment"`
+	Files       []RunFile  `json:"files"`
+	Data        []DataSet  `json:"data"`
+	VoteOn      []string   `json:"vote_on"`
+	Segment     *Segment   `json:"segment"`
+	Seed        []byte     `json:"seed"`
+	Tree        *InputTree `json:"tree"`
 }
 
 // The context that a wrapped key is bound to. `key` is the digest of the recipient's public key. `agreement` is the

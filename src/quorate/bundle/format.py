@@ -13,7 +13,7 @@ from quorate.errors import BadBundle, InvalidField, OtherVersion
 from quorate.model.job_parts.dataset import CHUNKS_MAX, DATA_BYTES_MAX, JOB_SETS_MAX
 from quorate.model.locks.source_lock import ShortText, SourceOrigin
 from quorate.model.runs.run_settings import CLOCK_MS_MAX, SEEDS_MAX, STEPS_MAX, Finding, Observer, StepKind
-from quorate.model.runs.workspace import FILES_MAX, FilePath, Texts, require_paths
+from quorate.model.runs.workspace import FILES_MAX, FilePath, FilePaths, Texts, require_paths
 from quorate.model.units import AMOUNT_MAX, MIB
 from quorate.texts.strict_parsers import read_json, typed
 
@@ -23,9 +23,9 @@ REPORT_FORMAT: Final = "quorate bundle 2"
 SOURCES_FORMAT: Final = "quorate bundle 3"
 """Format 3 adds bundled source archives, bioconda and the package origin `address` (another repository). A bundle that
 needs none of these keeps an older format, which release 0.5.0 can read."""
-SEEDS_FORMAT: Final = "quorate bundle 4"
-"""Format 4 adds a seed for each step, and withheld seeds."""
-FORMATS = (FORMAT, REPORT_FORMAT, SOURCES_FORMAT, SEEDS_FORMAT)
+FOURTH_FORMAT: Final = "quorate bundle 4"
+"""Format 4 adds a seed for each step, withheld seeds, and the tree of the inputs."""
+FORMATS = (FORMAT, REPORT_FORMAT, SOURCES_FORMAT, FOURTH_FORMAT)
 RECIPE = "recipe.json"
 OUTCOME = "outcome.json"
 STDIN = "stdin"
@@ -66,7 +66,6 @@ DOI_PATTERN = r"10\.[0-9.]{4,30}/[!-~]{1,200}"
 Sha256: TypeAlias = Annotated[str, msgspec.Meta(pattern=r"\A[0-9a-f]{64}\Z")]
 Amount: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=AMOUNT_MAX)]
 PositiveAmount: TypeAlias = Annotated[int, msgspec.Meta(ge=1, le=AMOUNT_MAX)]
-FilePaths: TypeAlias = Annotated[tuple[FilePath, ...], msgspec.Meta(max_length=FILES_MAX)]
 Remark: TypeAlias = Annotated[str, msgspec.Meta(max_length=REMARK_CHARACTERS_MAX)]
 CitationText: TypeAlias = Annotated[str, msgspec.Meta(max_length=CITATION_CHARACTERS_MAX)]
 _Document = TypeVar("_Document")
@@ -248,6 +247,21 @@ class RecipeLimits(Document, frozen=True):
     fuel: PositiveAmount
 
 
+class RecipeLink(Document, frozen=True):
+    """A symbolic link among the inputs."""
+
+    path: FilePath
+    target: FilePath
+
+
+class RecipeTree(Document, frozen=True):
+    """The `InputTree` of the run."""
+
+    executables: FilePaths
+    folders: FilePaths
+    symlinks: Annotated[tuple[RecipeLink, ...], msgspec.Meta(max_length=FILES_MAX)]
+
+
 class Recipe(Document, frozen=True):
     """Everything that the result of a run depends on."""
 
@@ -259,6 +273,7 @@ class Recipe(Document, frozen=True):
     limits: RecipeLimits
     stdin: Content
     inputs: Annotated[tuple[InputFile, ...], msgspec.Meta(max_length=FILES_MAX)]
+    tree: RecipeTree | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def withheld(self) -> tuple[InputFile, ...]:
@@ -304,10 +319,10 @@ class Recipe(Document, frozen=True):
         return isinstance(self.runtime, NativeRuntime) and self.runtime.settings.withholds_seeds
 
     @property
-    def needs_seeds_format(self) -> bool:
+    def needs_fourth_format(self) -> bool:
         """Whether the recipe has a field that the formats before 4 lack."""
         has_later_seeds = isinstance(self.runtime, NativeRuntime) and bool(self.runtime.settings.later_seeds)
-        return has_later_seeds or self.withholds_seeds
+        return has_later_seeds or self.withholds_seeds or self.tree is not msgspec.UNSET
 
 
 class FailedProcess(Document, frozen=True):
@@ -512,8 +527,10 @@ def decode_recipe(data: bytes) -> Recipe:
     recipe = typed(value, Recipe, RECIPE, BadBundle)
     if recipe.format == FORMAT and recipe.builds:
         raise BadBundle("a bundle of format 1 cannot have packages that are built from source", field=RECIPE)
-    if recipe.format != SEEDS_FORMAT and recipe.needs_seeds_format:
-        raise BadBundle("only a bundle of format 4 can have a seed for each step, or withhold its seeds", field=RECIPE)
+    if recipe.format != FOURTH_FORMAT and recipe.needs_fourth_format:
+        raise BadBundle(
+            "only a bundle of format 4 can have a tree, a seed for each step, or withheld seeds", field=RECIPE
+        )
     if recipe.format in (FORMAT, REPORT_FORMAT) and recipe.needs_sources_format:
         raise BadBundle(
             "only a bundle of format 3 can have carried sources, bioconda or other repositories", field=RECIPE

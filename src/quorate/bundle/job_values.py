@@ -19,7 +19,9 @@ from quorate.bundle.format import (
     NativeSettings,
     Recipe,
     RecipeFileTime,
+    RecipeLink,
     RecipeStep,
+    RecipeTree,
     WasmRuntime,
     WheelFile,
 )
@@ -31,7 +33,7 @@ from quorate.model.locks.environment_lock import CondaPackage, EnvironmentLock
 from quorate.model.locks.source_lock import PackageBuild, SourceLock, decode_lock, make_source
 from quorate.model.locks.wheel_lock import Wheel
 from quorate.model.runs.run_settings import SETTINGS_FILE, FileTime, RunSettings, Step
-from quorate.model.runs.workspace import RunFile, RunInput, Workspace
+from quorate.model.runs.workspace import InputTree, RunFile, RunInput, Symlink, Workspace
 from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import Millis
 
@@ -130,8 +132,18 @@ def build_input(
         first = build_starter(recipe.runtime)
     contents = {**files, first.path: first.content}
     ordered = tuple(RunFile(path, contents[path]) for path in sorted(contents))
-    workspace = Workspace(name=first.path, environment=recipe.variables, files=ordered, data=data)
+    tree = None if recipe.tree is msgspec.UNSET else _build_tree(recipe.tree)
+    workspace = Workspace(name=first.path, environment=recipe.variables, files=ordered, data=data, tree=tree)
     return RunInput(workspace=workspace, arguments=recipe.arguments, inputs=(stdin,))
+
+
+def describe_tree(tree: InputTree) -> RecipeTree:
+    links = tuple(RecipeLink(link.path, link.target) for link in tree.symlinks)
+    return RecipeTree(tree.executables, tree.folders, links)
+
+
+def _build_tree(tree: RecipeTree) -> InputTree:
+    return InputTree(tree.executables, tree.folders, tuple(Symlink(link.path, link.target) for link in tree.symlinks))
 
 
 def find_runtime(runtime: WasmRuntime) -> PublishedRuntime:

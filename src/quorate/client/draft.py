@@ -443,12 +443,12 @@ class Draft:
     def _own_input(self) -> bytes:
         """Return the input without the starter (Quorate's code that launches a script), which changes with each release
         and with file times. Of a native job's `RunSettings`, only the steps are kept, as no other field records
-        them. A seed is omitted too, because each draft has another."""
+        them. A seed is omitted too, because each draft has another, and the tree, because stored keys lack it."""
         if self.origin is None or self.input_media != RUN_INPUT:
             return self.input
         given = decode(self.input, RunInput)
         if not self.origin.script:
-            unseeded = msgspec.structs.replace(given.workspace, seed=b"")
+            unseeded = msgspec.structs.replace(given.workspace, seed=b"", tree=None)
             return encode(msgspec.structs.replace(given, workspace=unseeded))
         files = []
         for file in given.workspace.files:
@@ -456,7 +456,7 @@ class Draft:
                 files.append(file)
             elif file.path == SETTINGS_FILE:
                 files.append(RunFile(file.path, msgspec.msgpack.encode(decode(file.content, RunSettings).steps)))
-        workspace = msgspec.structs.replace(given.workspace, name=self.origin.script, files=tuple(files))
+        workspace = msgspec.structs.replace(given.workspace, name=self.origin.script, files=tuple(files), tree=None)
         return encode(msgspec.structs.replace(given, workspace=workspace))
 
 

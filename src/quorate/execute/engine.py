@@ -181,6 +181,11 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
         """Return all modules of the program, with the main module last."""
         return (*self.dependencies, Module(self.digest, self.module))
 
+    @property
+    def large_input_paths(self) -> list[str]:
+        of_sets = (file.path for data in self.workspace.data for file in data.visible_files)
+        return [*of_sets, *(file.path for file in self.local_files)]
+
     def cache_key(self, module: Module) -> Digest:
         """Return the cache key of a module's machine code. Keys differ by requester, since a fast cache hit would
         reveal what others have run. Contracts and the operator's installed modules are public, so all requesters share
@@ -286,6 +291,8 @@ class Execution(msgspec.Struct, frozen=True, kw_only=True):
     """For a segment of a chain: the paths of the inputs that are missing at the end."""
     symlinks: Symlinks = ()
     """For a segment of a chain: the symbolic links that pass to the next one."""
+    tree_paths: tuple[str, ...] = ()
+    """For a job with `vote_on`: the links and empty directories of the result's tree, which a pattern can match too."""
 
 
 class DividedExecution(Execution, frozen=True, kw_only=True):

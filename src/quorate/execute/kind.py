@@ -259,6 +259,7 @@ class ProgramKind:
         self.require_vote_scope(core)  # do not rely on the requester's node to have checked
         self.require_segment_support(core)
         program, *dependencies = guest.modules
+        keeps_unfinished = guest.workspace.tree and core.proof.method == "own"
         task = Task(
             id=key,
             module=program.code,
@@ -279,7 +280,7 @@ class ProgramKind:
                 allows_large=self.allows_large(core.program),
                 bills_crashes_by_use=guest.bills_crashes_by_use,
                 engine=SECOND_ENGINE if core.program.needs_second_engine else FIRST_ENGINE,
-                returns_files_at_limit=bool(core.segment) and guest.is_single_run,
+                returns_files_at_limit=guest.is_single_run and bool(core.segment or keeps_unfinished),
             ),
             dependencies=tuple(dependencies),
             workspace=guest.workspace,

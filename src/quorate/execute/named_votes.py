@@ -43,8 +43,9 @@ def divide_execution(execution: Execution, vote_on: tuple[str, ...], folder: str
     patterns = VotePatterns(vote_on)
     matching = {path: patterns.list_matching(name_of(path)) for path in contents}
     voted = _arrange_voted({path: contents[path] for path in contents if matching[path]}, record, folder)
-    of_links = (patterns.list_matching(name_of(link.path)) for link in execution.symlinks)
-    matched = {pattern for found in (*matching.values(), *of_links) for pattern in found}
+    others = (*(link.path for link in execution.symlinks), *execution.tree_paths)
+    of_others = (patterns.list_matching(name_of(path)) for path in others)
+    matched = {pattern for found in (*matching.values(), *of_others) for pattern in found}
     matched -= set(execution.incomplete_patterns)
     has_succeeded = execution.status == RunStatus.SUCCESS
     unmatched = tuple(pattern for pattern in vote_on if has_succeeded and pattern not in matched)

@@ -122,7 +122,7 @@ def _restore_entry(entry: Path, index: _Index) -> list[Restored]:
         old, new = (entry / version / str(number) / place.name for version in (_OLD, _NEW))
         if not os.path.lexists(old):
             continue
-        if os.path.lexists(place) and not _is_result(place, index.results[number]):
+        if os.path.lexists(place) and hash_place(place) != index.results[number]:
             # The user has changed it, so it must not be deleted when its entry makes room.
             new = next(Path(name) for name in list_numbered(place.as_posix()) if not os.path.lexists(name))
             place.rename(new)
@@ -134,11 +134,18 @@ def _restore_entry(entry: Path, index: _Index) -> list[Restored]:
     return restored
 
 
-def _is_result(place: Path, sha256: bytes) -> bool:
+def hash_place(place: Path) -> bytes | None:
+    """Return the SHA-256 of a file, the `hash_link` of a link, or None for anything else. Raises OSError."""
+    if place.is_symlink():
+        return hash_link(os.readlink(place))
     if not place.is_file():
-        return False
+        return None
     with place.open("rb") as file:
-        return hashlib.file_digest(file, "sha256").digest() == sha256
+        return hashlib.file_digest(file, "sha256").digest()
+
+
+def hash_link(target: str) -> bytes:
+    return b"link " + hashlib.sha256(os.fsencode(target)).digest()
 
 
 def _list_entries() -> list[Path]:

@@ -288,7 +288,8 @@ class BundleMaker:
         large = stamp_local_files(draft.local_files)
         require_space_beside(self._path, sum(file.size_bytes for file in large.values()))
         run = read_run(JobParts(core_here(draft), draft.module, draft.input), describe_large_inputs(large))
-        run = dataclasses.replace(run, large=large)
+        # The outcome of a bundle has no tree, so only a receipt could vouch for one.
+        run = dataclasses.replace(run, large=large, recipe=msgspec.structs.replace(run.recipe, tree=msgspec.UNSET))
         paths = self._find_withheld_paths(draft, run)
         if paths:
             self._salts = withholding.choose_salts(withholding.opening_beside(self._path), paths)

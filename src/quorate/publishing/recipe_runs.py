@@ -22,7 +22,7 @@ from quorate.bundle.format import (
     content_of,
     sha256_of,
 )
-from quorate.bundle.job_values import build_input, build_lock, describe_native_runtime, find_runtime
+from quorate.bundle.job_values import build_input, build_lock, describe_native_runtime, describe_tree, find_runtime
 from quorate.bundle.large_folder import StampedFile
 from quorate.bundle.signatures import Signer
 from quorate.bundle.wasm_starter import split_starter, with_seed
@@ -153,6 +153,7 @@ def read_run(job: JobParts, large_inputs: Sequence[InputFile] = ()) -> RecipeRun
         limits=_describe_limits(core),
         stdin=content_of(given.inputs[0]),
         inputs=tuple(sorted([*inputs, *large_inputs], key=lambda file: file.path)),
+        tree=describe_tree(given.workspace.tree) if given.workspace.tree else msgspec.UNSET,
     )
     return RecipeRun(recipe, files, given.inputs[0])
 

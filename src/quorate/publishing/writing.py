@@ -205,8 +205,8 @@ def publish(
 
 def _choose_format(recipe: layout.Recipe, report: RunReport | None) -> str:
     """Return the oldest format that can hold the bundle, so that as many releases as possible read it."""
-    if recipe.needs_seeds_format:
-        return layout.SEEDS_FORMAT
+    if recipe.needs_fourth_format:
+        return layout.FOURTH_FORMAT
     if recipe.needs_sources_format:
         return layout.SOURCES_FORMAT
     return layout.REPORT_FORMAT if report or recipe.builds else layout.FORMAT

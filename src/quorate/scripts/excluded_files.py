@@ -233,6 +233,8 @@ class Sieve:
     left_out: list[str] = field(default_factory=list)
     folders: list[str] = field(default_factory=list)
     """The job paths of the directories that are sent."""
+    links: dict[str, str] = field(default_factory=dict)
+    """The targets of the symbolic links in those directories, by job path."""
     code_with_passwords: list[str] = field(default_factory=list)
     """Source files that seem to contain a password. They are still sent, because the program needs them."""
 

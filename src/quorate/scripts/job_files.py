@@ -134,6 +134,7 @@ class _Walk(NamedTuple):
                 continue
             if is_linked:
                 _require_inside(inner, source, above)
+                self.sieve.links[inner] = with_slashes(os.readlink(source))
             if is_folder:
                 _require_name(inner, "dir")
                 yield from self.below(inner, source, above)

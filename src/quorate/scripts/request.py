@@ -102,6 +102,8 @@ class RunRequest:
     """For a script: the large files that are not packed into the job's input. `builder_of` sets this field."""
     sources: Mapping[str, Path] = field(default_factory=dict, repr=False)
     """The local path of each file from `files` and `folders`, by path in the job. `builder_of` sets this field."""
+    symlinks: Collection[str] = field(default=(), repr=False)
+    """The paths that are symbolic links in the job too. `builder_of` sets this field."""
     each_files: Sequence[str] = field(default=(), repr=False)
     """With --each: the files that take the place of the placeholder, each in its own run."""
     then: Sequence[str] = ()

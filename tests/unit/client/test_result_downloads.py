@@ -12,8 +12,9 @@ from tests.support.programs.data_sets import noise
 
 from quorate.client.results.array_elements import Element, element_of
 from quorate.client.results.large_files import LargeContent, NodeSource
+from quorate.client.results.partial_downloads import locate_partial
 from quorate.client.results.result_diff import run_differences
-from quorate.client.results.result_files import locate_partial, save_files
+from quorate.client.results.result_files import save_files
 from quorate.client.submission.spot_checks import difference_of
 from quorate.crypto.data_sealing import derive_result_key
 from quorate.errors import BadCommitment, InvalidField, NoNetwork

@@ -26,8 +26,8 @@ export const REPORT_FORMAT = "quorate bundle 2";
 /** It adds carried sources, bioconda and the origin `address`. */
 export const SOURCES_FORMAT = "quorate bundle 3";
 /** It adds a seed for each step, and withheld seeds. */
-export const SEEDS_FORMAT = "quorate bundle 4";
-const FORMATS = [FORMAT, REPORT_FORMAT, SOURCES_FORMAT, SEEDS_FORMAT] as const;
+export const FOURTH_FORMAT = "quorate bundle 4";
+const FORMATS = [FORMAT, REPORT_FORMAT, SOURCES_FORMAT, FOURTH_FORMAT] as const;
 export const [RECIPE, OUTCOME, STDIN, STDOUT, LOG] = ["recipe.json", "outcome.json", "stdin", "stdout", "log"];
 /** The path of the withheld output that stands for a withheld standard output. */
 export const WITHHELD_STDOUT = ".quorate-stdout";
@@ -114,6 +114,8 @@ const wasmRuntime = object({ kind: oneOf("webassembly"), program: digest, starte
 const runtime: Schema<NativeRuntime | WasmRuntime> = (value, place) =>
   (value instanceof Map && value.get("kind") === "webassembly" ? wasmRuntime : nativeRuntime)(value, place);
 
+const tree = object({ executables: paths, folders: paths, symlinks: list(object({ path, target: path }), FILES_MAX) });
+
 const recipe = object({
   format: oneOf(...FORMATS),
   runtime,
@@ -130,6 +132,7 @@ const recipe = object({
   }),
   stdin: object(content),
   inputs: listedFiles,
+  tree: orDefault<TypeOf<typeof tree> | null>(tree, null),
 });
 
 const failedProcess = object({
@@ -230,8 +233,10 @@ const needsSourcesFormat = ({ runtime }: Recipe): boolean =>
 export const withholdsSeeds = ({ runtime }: Recipe): boolean =>
   runtime.kind === "native" && runtime.settings.withholds_seeds;
 
-const needsSeedsFormat = (recipe: Recipe): boolean =>
-  withholdsSeeds(recipe) || (recipe.runtime.kind === "native" && recipe.runtime.settings.later_seeds.length > 0);
+const needsFourthFormat = (recipe: Recipe): boolean =>
+  recipe.tree !== null ||
+  withholdsSeeds(recipe) ||
+  (recipe.runtime.kind === "native" && recipe.runtime.settings.later_seeds.length > 0);
 
 /** Throws BadBundle, or OtherVersion for the format of a newer release. */
 export function decodeRecipe(data: Bytes): Recipe {
@@ -239,12 +244,12 @@ export function decodeRecipe(data: Bytes): Recipe {
   const named = value instanceof Map && value.get("format");
   const isKnown = FORMATS.some((format) => format === named);
   if (typeof named === "string" && !isKnown && /^quorate bundle [1-9][0-9]{0,5}$/.test(named))
-    throw new OtherVersion(`the bundle has the format "${named}"`, { field: RECIPE, limit: SEEDS_FORMAT });
+    throw new OtherVersion(`the bundle has the format "${named}"`, { field: RECIPE, limit: FOURTH_FORMAT });
   const decoded = recipe(value, RECIPE);
   if (decoded.format === FORMAT && decoded.runtime.kind === "native" && decoded.runtime.builds.length)
     throw new BadBundle("a bundle of format 1 cannot have packages that are built from source", { field: RECIPE });
-  if (decoded.format !== SEEDS_FORMAT && needsSeedsFormat(decoded))
-    throw new BadBundle("only a bundle of format 4 can have a seed for each step, or withhold its seeds", {
+  if (decoded.format !== FOURTH_FORMAT && needsFourthFormat(decoded))
+    throw new BadBundle("only a bundle of format 4 can have a tree, a seed for each step, or withheld seeds", {
       field: RECIPE,
     });
   if ((decoded.format === FORMAT || decoded.format === REPORT_FORMAT) && needsSourcesFormat(decoded))

@@ -101,7 +101,8 @@ export function encodeInput(
     runtime.kind === "native"
       ? { path: ".packages/settings", content: encodeSettings(runtime, startedMs === clockMs ? 0n : clockMs) }
       : { path: ".packages/start.py", content: buildStarter(runtime, facts) };
-  const workspace = { name: first.path, environment: recipe.variables, files: sortFiles([...files, first]), data };
+  const plain = { name: first.path, environment: recipe.variables, files: sortFiles([...files, first]), data };
+  const workspace = recipe.tree ? { ...plain, tree: recipe.tree } : plain;
   return encode({ type: "run_input", workspace, arguments: recipe.arguments, inputs: [stdin] });
 }
 

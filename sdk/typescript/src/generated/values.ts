@@ -2291,6 +2291,16 @@ export interface InputPart {
 }
 
 /**
+ * What a job's files have besides their content: which are `executables`, the empty `folders`, and which files and
+ * directories are only copies that stand for `symlinks`. An entry that does not fit the files has no effect.
+ */
+export interface InputTree {
+  readonly executables: ReadonlyArray<string>;
+  readonly folders: ReadonlyArray<string>;
+  readonly symlinks: ReadonlyArray<Symlink>;
+}
+
+/**
  * Permission for the governor `sponsor` to admit up to `machines` machines of one `operator` with its invitation `id`,
  * until `expires_ms`. `roles` are as in `Register`. Only the role `node` lets a machine register a user.
  */
@@ -5639,7 +5649,8 @@ export interface WithdrawOffer {
  * `environment` has entries of the form NAME=value. The files of `data` appear beside `files`, and are read-only. If
  * `vote_on` has patterns, the members vote only on the exit code and on the files that match one. With a `segment`,
  * the job is part of a chain, and its data sets may have hidden files, whose path is empty. The random numbers of a
- * module or a container depend on `seed`. A script has its seed among its settings instead.
+ * module or a container depend on `seed`. A script has its seed among its settings instead. With a `tree`, the inputs
+ * and the result are trees (docs/spec/trees.md), unless the job is a segment.
  */
 export interface Workspace {
   readonly name: string;
@@ -5649,6 +5660,7 @@ export interface Workspace {
   readonly vote_on?: ReadonlyArray<string>;
   readonly segment?: Segment | null;
   readonly seed?: Uint8Array;
+  readonly tree?: InputTree | null;
 }
 
 /**

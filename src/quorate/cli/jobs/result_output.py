@@ -34,6 +34,7 @@ from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.large_files import FileContent, LargeContent, NodeSource, list_contents
 from quorate.client.results.remarks import describe_job_remarks, list_cures
 from quorate.client.results.result_files import SavedFile, describe_unreplaced, save_files
+from quorate.client.results.tree_entries import list_entries
 from quorate.client.results.unchecked_saving import SavedUnchecked, keep_unchecked
 from quorate.client.user_text.user_warnings import build_refutation_field
 from quorate.model.contracts.contract_call import CALL_OUTCOME
@@ -89,8 +90,13 @@ class Destination(NamedTuple):
         if self.save:
             return self.save(record, parts)
         rules = record.choose_save_rules(is_local=self.is_local)
-        saved = save_files(files_of(parts), self.folder, record.right_to_replace, record.is_expected, rules=rules)
-        return [file._replace(is_copy=record.is_executed_notebook(file.path)) for file in saved]
+        if len(parts) == 1:  # with another directory for the results, the inputs stay as they are
+            entries = list_entries(parts[0], with_deleted=(self.folder or Path()).resolve() == Path.cwd())
+        else:
+            entries = {f"{part.place}/{path}": entry for part in parts for path, entry in list_entries(part).items()}
+        saved = save_files(entries, self.folder, record.right_to_replace, record.is_expected, rules=rules)
+        lost = [SavedFile(name, Path(name), "lost") for name in record.list_unaccepted_losses()]
+        return [*(file._replace(is_copy=record.is_executed_notebook(file.path)) for file in saved), *lost]
 
     def find_save_error(self, saved: Sequence[SavedFile], job: str = "") -> errors.QuorateError | None:
         """Return the error for results that did not get their names. The steps of a project find them anyway."""
@@ -203,7 +209,7 @@ async def write_result(
         facts["unchecked"] = rest.as_data()
         notes += rest.list_notes()
     if ran:  # this command has printed the log
-        notes += list_cures(b"".join(logs))
+        notes += [] if record.list_unaccepted_losses() else list_cures(b"".join(logs))
     else:
         notes += describe_job_remarks(logs)[0]
     if output.json:

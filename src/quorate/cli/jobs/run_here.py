@@ -226,7 +226,7 @@ def deliver_local_run(
         render.say_json({"state": "failed" if error else "completed", **ends_as_data(parts), **facts, **spent})
         return ended(error or where.find_save_error(saved), parts, where, output)
     live.finish(stdout_of(parts) if is_continued else b"", log)
-    for line in (*notes, *list_cures(log)):
+    for line in notes if record.list_unaccepted_losses() else (*notes, *list_cures(log)):
         render.note_field("note", line)
     listed = run_summary.files_parts(saved, where.how_to_save_again)
     if error is not None:

@@ -263,16 +263,18 @@ def files_parts(saved: Sequence[SavedFile], again: str = "quorate result") -> li
         "new": "new {files} {places}",
         "same": "{places} as before",
         "replaced": "replaced {places}",
+        "deleted": "deleted {places}",
         "beside": "kept your {paths} and wrote {places}" + hint,
         "equivalent": "kept your {paths}, the same but for metadata or last digits",
-        "withheld": "left out {paths}, which your tools might run " + f"({again} --out NEW_DIRECTORY saves all)",
+        "withheld": "left out {paths}, which your tools might {use} " + f"({again} --out NEW_DIRECTORY saves all)",
     }
     parts = []
     for how, form in forms.items():
         if files := [file for file in saved if file.how == how and not file.is_folded]:
             places = _some([str(file.place) for file in files])
             paths = _some([file.path for file in files])
-            parts.append(form.format(files="files" if len(files) > 1 else "file", places=places, paths=paths))
+            use = "follow" if all(file.is_link for file in files) else "run"
+            parts.append(form.format(files="files" if len(files) > 1 else "file", places=places, paths=paths, use=use))
     if folded := describe_folded(saved):
         parts.append(folded)
     if any(re.match(r"outside/\d+/", file.path) for file in saved):

@@ -339,7 +339,7 @@ class JobOptions(TableOptions):
     decimal places that follow from the data. known-seed: secrets, or noise over withheld data, come from a seed that
     others know. old-data: a data set whose files you have changed since you added it. unsent-variables: the script
     does not get a variable that it reads and that you have set. no-network: the script tries in vain to reach the
-    network. Repeatable."""
+    network. lost-files: the program leaves what a result cannot contain, such as a pipe. Repeatable."""
     measurement: Annotated[tuple[str, ...], Parameter(group=CHECKED), Scope(PROVIDERS & ~Mode.MODEL)] = ()
     """With --privacy enclave: use only SEV-SNP or TDX machines with this launch measurement, in hex. Repeatable. This
     has never run on real hardware, so it needs --allow untested-enclave."""

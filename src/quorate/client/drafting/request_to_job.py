@@ -22,6 +22,7 @@ import msgspec
 from quorate.client.draft import select_large_entries
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.input_sources import module_of
+from quorate.client.drafting.input_tree import add_executables, describe_input_tree
 from quorate.client.drafting.large_inputs import GivenData, find_data, require_native, require_usable, split_large
 from quorate.client.drafting.script_runtimes import (
     choices_of,
@@ -48,7 +49,7 @@ from quorate.model.locks.environment_lock import PYTHON_2_VERSION
 from quorate.model.runs.large_files import LocalFile
 from quorate.model.runs.run_settings import STEPS_MAX
 from quorate.model.runs.vote_patterns import require_patterns
-from quorate.model.runs.workspace import RunFile, Workspace, path_problem
+from quorate.model.runs.workspace import InputTree, RunFile, Workspace, path_problem
 from quorate.scripts.excluded_files import Sieve
 from quorate.scripts.job_files import FoundFile, Named, gather_files, listed, placed, read_files
 from quorate.scripts.languages.octave.language import OCTAVE_VARIABLE
@@ -298,6 +299,8 @@ def _build_workspace(
     files |= {path: RunFile(path, content) for path, content in request.downloads.items()}
     job, lanes = JobFolders(), None
     own = tuple(files.values())
+    if tree := _describe_tree(request, runnable, own, data, sieve):
+        request = replace(request, symlinks={link.path for link in tree.symlinks})
     surroundings = partial(_surroundings, runnable.steps, own, data, sieve)
     if runnable.has_runtime_choice:
         lanes = prepare_runtimes(request, runnable.steps, own, surroundings)
@@ -309,8 +312,22 @@ def _build_workspace(
     ordered = tuple(files[path] for path in sorted(files))
     name = STARTER if runnable.steps else runnable.name
     seed = choose_seed(request) if runnable.takes_seed else b""
-    workspace = Workspace(name, environment, ordered, data.sets, vote_on=tuple(request.vote_on), seed=seed)
+    workspace = Workspace(name, environment, ordered, data.sets, vote_on=tuple(request.vote_on), seed=seed, tree=tree)
     return workspace, job, lanes
+
+
+def _describe_tree(
+    request: RunRequest, runnable: Runnable, files: Sequence[RunFile], data: GivenData, sieve: Sieve
+) -> InputTree | None:
+    """Return the tree of the inputs, or None for a job whose result has only the content of its files."""
+    is_call = any(step.kind == "function" for step in runnable.steps)
+    has_folder = runnable.steps or request.container or runnable.takes_seed
+    if is_call or request.is_project or request.is_uploaded or not has_folder:
+        return None
+    sources = {step.path: step.source for step in runnable.steps if step.source} | dict(request.sources)
+    tree = describe_input_tree(files, data.paths, sources, sieve)
+    program = posixpath.normpath(runnable.name)  # the user has named it as the container's program
+    return add_executables(tree, [program]) if request.container and program in sources else tree
 
 
 def _surroundings(

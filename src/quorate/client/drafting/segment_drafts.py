@@ -56,7 +56,7 @@ def draft_first_segment(draft: Draft, exit_code: int, key: bytes, *, keeps_symli
     given = decode(draft.input, RunInput) if draft.input_media else RunInput(NO_WORKSPACE, (), (draft.input,))
     segment = Segment(number=1, exit_code=exit_code, key=key, carried=(), digests=())
     segment = replace(segment, keeps_symlinks=keeps_symlinks, kept_folders=_list_kept_folders(draft))
-    workspace = replace(given.workspace, segment=segment)
+    workspace = replace(given.workspace, segment=segment, tree=None)
     content = with_workspace(packed(draft.private, given.inputs), workspace, given.arguments)
     return dataclasses.replace(first, input=content, named_choices=select_large_entries(draft.named_choices))
 

@@ -24,7 +24,7 @@ from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
 from quorate.files.user_notes import ImportantNote
 from quorate.guest.starter import SENT_DOWNLOADS
-from quorate.model.demands import KNOWN_SEED, NO_NETWORK
+from quorate.model.demands import KNOWN_SEED, LOST_FILES, NO_NETWORK
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.runs.workspace import PACKAGES, Workspace
 from quorate.scripts.file_consent import Need, missed_modules_error, with_needs
@@ -83,6 +83,7 @@ def origin_of(request: RunRequest, workspace: Workspace, steps: Sequence[JobStep
         skips_missing=request.needed == "skip",
         sites=tuple(map(os.fsencode, _find_sites(request, steps[0]))) if steps else (),
         allows_no_network=NO_NETWORK in request.allow,
+        allows_lost_files=LOST_FILES in request.allow,
         unsent_variables=tuple(list_unsent_variables(request)) if steps else (),
         seen_modules=tuple(sorted(seen - set(request.modules))),
     )

@@ -145,7 +145,7 @@ class BatchStore:
         places = [file.place for file in self._work.results.saved if file.how != "withheld"]
         out = Path(self._order.out or ".")
         try:
-            for place in places:
+            for place in (place for place in places if place.is_file() and not place.is_symlink()):
                 with place.open("r+b" if IS_WINDOWS else "rb") as file:  # Windows syncs only what it may write
                     sync_descriptor(file.fileno())
             for folder in {folder for place in places for folder in place.parents if folder.is_relative_to(out)}:

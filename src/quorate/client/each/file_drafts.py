@@ -17,6 +17,7 @@ from quorate.client.batches.records import Batch, BatchKind
 from quorate.client.batches.sweeps import Sweep, SweepRun
 from quorate.client.draft import Draft, select_large_entries
 from quorate.client.drafting.builder import Builder
+from quorate.client.drafting.input_tree import add_executables, is_executable
 from quorate.client.results.array_elements import packed, with_workspace
 from quorate.crypto.digests import digest
 from quorate.errors import InvalidField, TooLarge, UnreadableFile, UnsentFiles
@@ -352,7 +353,9 @@ class FileDrafts:
             unfilled = f"{SEED_VARIABLE}={PLACEHOLDER}"
             variables = tuple(f"{SEED_VARIABLE}={run.seed}" if entry == unfilled else entry for entry in variables)
             seed = seed and named_seed(run.seed)
-        workspace = msgspec.structs.replace(workspace, files=tuple(files), environment=variables, seed=seed)
+        executables = (file.local.path for file in run.files if is_executable(file.name))
+        tree = workspace.tree and add_executables(workspace.tree, executables)
+        workspace = msgspec.structs.replace(workspace, files=tuple(files), environment=variables, seed=seed, tree=tree)
         content = with_workspace(packed(draft.private, [b""]), workspace, own.arguments)
         return replace(draft, input=content, name=f"{self.template.name} {run.name}")
 

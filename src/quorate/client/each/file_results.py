@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import hashlib
 import os
 import time
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
@@ -16,8 +15,9 @@ import msgspec
 from quorate.client.each.file_drafts import EachRun
 from quorate.client.functions.map_journal import Journal
 from quorate.client.results.array_elements import Element
-from quorate.client.results.large_files import FileContent, hash_content, list_contents, measure_content
+from quorate.client.results.large_files import list_contents, measure_content
 from quorate.client.results.result_files import SavedFile, save_files
+from quorate.client.results.tree_entries import Entry, hash_entry, list_entries
 from quorate.client.results.unchecked import Unchecked
 from quorate.client.results.unchecked_saving import keep_unchecked
 from quorate.crypto.digests import blob_digest
@@ -27,7 +27,7 @@ from quorate.files.disk_names import DiskNames
 from quorate.files.file_formatting import printable, some
 from quorate.files.operating_system import relative_path
 from quorate.files.private import ProcessLock, make_private_folder, world_error
-from quorate.files.undo import move_files
+from quorate.files.undo import hash_place, move_files
 from quorate.files.user_cache import cache_folder
 from quorate.model.runs.segments import list_folders_above
 from quorate.model.runs.step_array import ELEMENTS_FOLDER
@@ -147,7 +147,7 @@ class FileResults:
     def save(self, place: int, element: Element, error: QuorateError | None, job: str, paid_micro: int) -> None:
         """Replace the earlier results of a file, except those that the user has changed. Raises a UserError."""
         folder = self._drafts.runs[place].folder
-        files = {move_path(path, folder): content for path, content in list_contents(element.files).items()}
+        files = {move_path(path, folder): entry for path, entry in list_entries(element).items()}
         printed = f"{folder}/{PRINTED_FILE}"
         while printed in files:
             printed += ".stdout"
@@ -155,11 +155,11 @@ class FileResults:
             files[printed] = element.written
         earlier = self._journal.earlier.get(folder, SavedRun(folder))
         for path in self._list_intact(earlier):
-            path.unlink()
+            _remove(path)
             if error and earlier.name:
                 self.removed_count += 1
         for name, sha256 in earlier.unfinished.items():
-            if _hash_file(path := self._locate(folder) / name) == sha256:
+            if _hash_saved(path := self._locate(folder) / name) == sha256:
                 path.unlink()
         fix = "make room there or pass --out another directory, and run the command again"
         with ReplaceFix(DiskFull, InvalidField, fix=fix):
@@ -183,12 +183,12 @@ class FileResults:
             self._keep_unchecked(place, element.unchecked, job)
         self.endings[place] = Ending(replace(element, written=b"", files={}, record=b"", unchecked=None), error, job)
 
-    def _record_plan(self, folder: str, files: Mapping[str, FileContent], planned: Iterable[SavedFile]) -> None:
+    def _record_plan(self, folder: str, files: Mapping[str, Entry], planned: Iterable[SavedFile]) -> None:
         """Without this record, the files of a lie that was saved in part would count as the user's, and would stay."""
         if not self.may_be_outvoted:
             return
         hashes = {
-            relative_path(file.place, self._locate(folder)): hash_content(files[file.path]).hex()
+            relative_path(file.place, self._locate(folder)): hash_entry(files[file.path]).hex()
             for file in planned
             if file.how not in ("withheld", "same")
         }
@@ -264,12 +264,17 @@ def measure_results(elements: Sequence[Element]) -> int:
     return sum(map(measure_content, contents))
 
 
-def _hash_file(path: Path) -> str:
+def _remove(path: Path) -> None:
+    if path.is_symlink() or not path.is_dir():
+        path.unlink()
+    elif not os.listdir(path):
+        path.rmdir()
+
+
+def _hash_saved(path: Path) -> str | None:
     with contextlib.suppress(OSError):
-        if path.is_file():
-            with path.open("rb") as file:
-                return hashlib.file_digest(file, "sha256").hexdigest()
-    return ""
+        return found.hex() if (found := hash_place(path)) else None
+    return None
 
 
 def _stamp(path: Path) -> tuple[int, int]:

@@ -24,6 +24,7 @@ from quorate.client.results.array_elements import Element
 from quorate.client.results.remarks import Remark, find_missing_file, split_off_remarks
 from quorate.client.results.result import Result
 from quorate.client.results.result_files import SavedFile
+from quorate.client.results.tree_entries import describe_lost
 from quorate.execute.kinds import kind_of
 from quorate.model.job import ARRAY_OUTPUT_BYTES_MAX, INPUT_BYTES_MAX
 from quorate.model.runs.output import LIMIT_REMARK
@@ -246,10 +247,13 @@ class RunWork:
             if len(elements) > 1 and SHARED_LIMITS.get(element.status) in started.draft.left_open:
                 again.append(place)
                 continue
-            notes = [line for line in RunRecord(started.draft.origin, [element]).notes() if line not in self.noted]
+            record = RunRecord(started.draft.origin, [element])
+            notes = [line for line in record.notes() if line not in self.noted]
             self.noted.update(notes)
+            lost = record.list_unaccepted_losses()
+            error = explain(element, logs[index]) or (describe_lost(lost) if lost else None)
             share_micro = (paid_micro + index) // len(elements)  # these shares add up exactly
-            self.results.save(place, element, explain(element, logs[index]), started.job, share_micro)
+            self.results.save(place, element, error, started.job, share_micro)
             log, remarks = split_off_remarks(logs[index])
             if element.ok and not self.show:
                 remarks += find_missing_file(log)

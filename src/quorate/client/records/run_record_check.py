@@ -24,6 +24,7 @@ from quorate.client.records.network_attempts import describe_attempts, list_atte
 from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import FileContent, LargeContent, list_contents
 from quorate.client.results.result_files import MayReplace, OwnRules
+from quorate.client.results.tree_entries import list_lost
 from quorate.environments.conda.r_description import OPTIONAL_MARK
 from quorate.environments.conda.system_packages import COMPILER_PROGRAMS, PACKAGE_OF_PROGRAM
 from quorate.environments.projects.known_packages import LESS_USED, PACKAGE_OF
@@ -34,6 +35,7 @@ from quorate.files.disk_names import DiskNames
 from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import JobFolders, name_of
 from quorate.files.operating_system import IS_WINDOWS, is_link, is_remote_path, normal_path, relative_path, with_slashes
+from quorate.files.result_trees import read_result_tree
 from quorate.files.user_notes import ReaderNote, note_unsent_variables
 from quorate.model.demands import NO_NETWORK, UNSENT_VARIABLES
 from quorate.model.runs.workspace import FILES_MAX
@@ -300,6 +302,8 @@ class RunRecord:
             lines.append(ReaderNote(message, "the job's packages stood in for an environment that the script entered"))
         job = self._origin.job if self._origin else JobFolders()
         lost = self._sent - self._made  # tools such as Snakemake delete a result before rewriting it
+        if len(self._parts) == 1 and self._parts[0].ok:
+            lost.difference_update(read_result_tree(self._parts[0].record).deleted)
         if removed := [path for path in map(_relative, self._of("removed")) if job.path_of(path) in lost]:
             lines.append(
                 f"the script removed or renamed {some(removed)}, in the job only; on this machine that is not done"
@@ -438,7 +442,17 @@ class RunRecord:
             # The plain program would change the target of a link, which a result must not do.
             return not (self.is_executed_notebook(path) or is_link(place)) and (is_local or not is_code(place))
 
-        return OwnRules(may_replace_here=may_replace_here, is_local=is_local, keeps_modes=True)
+        origin = self._origin
+        is_here = origin and origin.folder and self._folder == os.getcwd()
+        sent = {*map(name_of, self._sent.difference(origin.renamed))} if origin and is_here else set()
+        return OwnRules(
+            may_replace_here=may_replace_here, is_local=is_local, keeps_modes=True, is_sent=sent.__contains__
+        )
+
+    def list_unaccepted_losses(self) -> list[str]:
+        """Return what the runs have left and their results cannot contain, unless the user has accepted that."""
+        is_allowed = self._origin and self._origin.allows_lost_files
+        return [] if is_allowed else [name for part in self._parts for name in list_lost(part)]
 
     def is_executed_notebook(self, path: str) -> bool:
         """Return whether this result file is the notebook that ran, which Jupyter saves under another name too."""

@@ -13,7 +13,6 @@ from typing import Literal, NamedTuple
 
 from quorate.files.file_formatting import plural, printable
 from quorate.model.runs.output import STRAY_REMARK
-from quorate.model.runs.workspace import RESERVED_NAMES
 
 TEXT_LENGTH_MAX = 1_000
 ERROR_LINE_LENGTH_MAX = 200
@@ -23,8 +22,7 @@ _AFTER_ERROR = re.compile(
     r"\W*$|quorate: |Execution halted$|Calls: |make(\[\d+\])?: \*\*\* \[|note: run with `RUST_BACKTRACE"
 )
 """The lines that the sandbox, R, make and Rust add after a program's own error."""
-_RESERVED = ", ".join(f"{name}/" for name in RESERVED_NAMES)
-_LEFT_OUT_CURE = f"write a copy instead of a link, and in a container use none of the directories {_RESERVED}"
+_LEFT_OUT_CURE = "write a copy instead of a link, and a file instead of a pipe"
 _PATTERNS: list[tuple[RemarkKind, bytes, str]] = [
     # The first pattern is not tied to the start of a line, because the program's last line may lack its newline.
     ("left_out", rb"left out of the result: \d+ (?:links|names).*(?:\nleft out: .*)?", _LEFT_OUT_CURE),

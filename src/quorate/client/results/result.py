@@ -7,7 +7,7 @@ tries the next. A public result is compared with its plain digest. A *leg* is a 
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from hmac import compare_digest
 from pathlib import Path
 from typing import Any
@@ -18,10 +18,11 @@ from quorate.client.results.large_files import NO_SOURCE, LargeSource, list_larg
 from quorate.client.results.unchecked import Unchecked, open_unchecked
 from quorate.client.transport.api_client import ApiClient
 from quorate.crypto.digests import EMPTY_BLOB
+from quorate.files.job_paths import name_of
 from quorate.files.local_paths import require_local
 from quorate.model.contracts.contract_call import CallOutcome
 from quorate.model.contracts.stark import StarkStatement
-from quorate.model.demands import SIMULATED
+from quorate.model.demands import LOST_FILES, SIMULATED
 from quorate.model.outcome import Delivered, Outcome
 from quorate.model.runs.large_files import LargeFile, LargeFiles
 from quorate.model.runs.output import ArrayLog, ArrayOutcome, Log, Output, UncheckedOutput
@@ -193,22 +194,34 @@ class Result:
         """
         return list_large_files(self._output().files)
 
-    def save(self, folder: str | Path) -> list[Path]:
-        """Write the files that the program created or changed into a directory, as `quorate result --out` does.
+    def save(self, folder: str | Path, *, allow: Collection[str] = ()) -> list[Path]:
+        """Write the files, links and directories that the program left into a directory, like `quorate result --out`.
 
         Large files are streamed to disk, and an interrupted download resumes. The call blocks until all files are
         verified.
 
         Args:
             folder: The directory to write into.
+            allow: With `"lost-files"`, it is no error if the program left something that a result cannot contain.
 
         Returns:
-            The paths of the files that were written.
+            The paths of the files and links that were written.
+
+        Raises:
+            InvalidField: The program left something that a result cannot contain. The rest has been saved.
         """
         from quorate.client.results.result_files import save_files
+        from quorate.client.results.tree_entries import Folder, describe_lost, list_entries, list_lost
 
         require_local(folder, "folder")
-        return [file.place for file in save_files(self.files(), Path(folder)) if file.how != "withheld"]
+        self._output()
+        (element,) = self.elements()
+        entries = list_entries(element)
+        saved = save_files(entries, Path(folder))
+        if LOST_FILES not in allow and (lost := list_lost(element)):
+            raise describe_lost(lost)
+        folders = {name_of(path) for path, entry in entries.items() if isinstance(entry, Folder)}
+        return [file.place for file in saved if file.how != "withheld" and file.path not in folders]
 
     def elements(self) -> tuple[Element, ...]:
         """Return the status, the output and the files of each run of an array, in the order of the inputs."""

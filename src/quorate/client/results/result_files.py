@@ -1,8 +1,9 @@
 """Writes the files of a result into a directory of the user.
 
 Providers chose the paths, and the program may be a stranger's. Unless the caller allows it, nothing is therefore
-written through a link. A file of the user that a result replaces is kept for `quorate undo`. Files from others that
-tools run automatically are never saved in the user's working directory: the next script would import a `pandas.py`.
+written through a link. A file of the user that a result replaces or deletes is kept for `quorate undo`. Files from
+others that tools run automatically are never saved in the user's working directory: the next script would import a
+`pandas.py`. Nor is a link from others to a file that they were not given, which the next job could send to them.
 """
 
 from __future__ import annotations
@@ -12,9 +13,8 @@ import hashlib
 import os
 import posixpath
 import re
-import stat
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from functools import partial
+from functools import cached_property, partial
 from itertools import chain
 from pathlib import Path
 from typing import Literal, NamedTuple, TypeAlias
@@ -23,20 +23,22 @@ from quorate.client.results.large_files import (
     FileContent,
     LargeContent,
     NodeSource,
+    ResultFiles,
     RunFolderSource,
-    hash_content,
-    list_contents,
     measure_content,
 )
-from quorate.errors import DISK_FULL_CODES, BadCommitment, DiskFull, InvalidField, WorldError
+from quorate.client.results.partial_downloads import download_file, measure_partial
+from quorate.client.results.tree_entries import Deleted, Entry, Folder, Link, WithMode, describe_lost, hash_entry
+from quorate.client.results.tree_writing import complete_tree, set_executable
+from quorate.errors import DISK_FULL_CODES, DiskFull, InvalidField
 from quorate.files.disk_names import LOOSEST, DiskNames, is_odd_on_windows, list_numbered
 from quorate.files.file_formatting import printable, some
 from quorate.files.free_space import find_nearest_folder, measure_free_bytes
+from quorate.files.input_trees import find_destination
 from quorate.files.job_paths import name_of
-from quorate.files.operating_system import IS_WINDOWS, is_link, is_own, open_locked, rename_over
+from quorate.files.operating_system import IS_WINDOWS, is_link
 from quorate.files.replacement import open_replacement
 from quorate.files.undo import keep_file, plan_backups
-from quorate.model.runs.large_files import LargeFile
 from quorate.model.runs.workspace import FILES_MAX, require_paths
 
 FOLDERS_MAX = 2 * FILES_MAX
@@ -65,22 +67,25 @@ class SavedFile(NamedTuple):
     """Where and how the result's file `path` was saved.
 
     In `how`, `beside` means saved under another name, because a different file has this name. `withheld` means not
-    saved, because tools might run the file. `equivalent` means not saved, because the user's file differs only in
-    metadata or last digits. `backup` is where the replaced file is kept for `quorate undo`. `is_guarded` means that
-    the user's file would be kept even with `--out`, or that a later step could miss a withheld file.
-    `difference` describes how a project's result differs from the file
-    of the user's own run. `is_folded` means that the file is `beside` because the disk forbids its name, or ignores a
-    difference between two names, such as their case. `is_copy` marks the executed copy of a notebook.
+    saved, because tools might run the file, or because it `is_link` to other files of the user. `equivalent` means not
+    saved, because the user's file differs only in metadata or last digits. `lost` means that no result can contain it.
+
+    `backup` is where the old file is kept for `quorate undo`. `is_guarded` means that the user's file would be kept
+    even with `--out`, or that a later step could miss a withheld file. `difference` describes how a project's result
+    differs from the file of the user's own run. `is_folded` means that the file is `beside` because the disk forbids
+    its name, or ignores a difference between two names, such as their case. `is_copy` marks the executed copy of a
+    notebook.
     """
 
     path: str
     place: Path
-    how: Literal["new", "same", "replaced", "beside", "withheld", "equivalent"]
+    how: Literal["new", "same", "replaced", "beside", "withheld", "equivalent", "deleted", "lost"]
     backup: Path | None = None
     is_guarded: bool = False
     difference: str = ""
     is_folded: bool = False
     is_copy: bool = False
+    is_link: bool = False
 
 
 class OwnRules(NamedTuple):
@@ -91,7 +96,8 @@ class OwnRules(NamedTuple):
     umask. `allow_link` gets a link to a directory, and raises a UserError if results must not be saved through it.
     `may_replace_here` returns whether a file that the plain program would replace is replaced without `out` too.
     With `is_local`, the user has run the program on this machine, so its code and hidden files are saved too. With
-    `keeps_modes`, a file gets the mode of the user's file that it replaces.
+    `keeps_modes`, a file gets the mode of the user's file that it replaces. `is_sent` returns whether the job had the
+    user's file of this name, so that the result may delete it, or link to it.
     """
 
     is_own: Callable[[Path], bool] = lambda place: False
@@ -101,13 +107,14 @@ class OwnRules(NamedTuple):
     may_replace_here: Callable[[str, Path], bool] = lambda path, place: False
     is_local: bool = False
     keeps_modes: bool = False
+    is_sent: Callable[[str], bool] = lambda name: False
 
 
 _FOR_STRANGERS = OwnRules()
 
 
 def save_files(
-    files: Mapping[str, FileContent],
+    files: Mapping[str, Entry],
     out: Path | None = None,
     right: Callable[[str, Path], MayReplace] = lambda path, place: "yes",
     is_expected: Callable[[str], bool] = lambda path: False,
@@ -121,30 +128,36 @@ def save_files(
     only replace those that the `rules` accept. A path above the working directory is used only if `is_expected`
     accepts it; otherwise the file goes into `outside/`. `before` is called with the plan before anything is written.
     """
-    files = list_contents(files)
-    require_paths(sorted(files), "result")
+    files = files.contents if isinstance(files, ResultFiles) else files
+    require_paths(sorted(path for path in files if not isinstance(files[path], Deleted)), "result")
     _require_few_folders(files)
     try:
-        paths = {_choose_path(path, out, is_expected): path for path in sorted(files)}
+        paths = {_choose_path(path, files[path], out, is_expected): path for path in sorted(files)}
         if len(paths) < len(files):
             raise InvalidField(
                 "two files of the result have the same name", field="result", fix="let the program rename one"
             )
         named = {name: files[path] for name, path in paths.items()}
         planner = _SavePlanner(named, out, rules)
-        saved = [planner.plan(name, partial(right, path)) for name, path in paths.items()]
-        unwritten = [file for file in saved if _needs_writing(file, named[file.path])]
-        downloaded_bytes = sum(measure_partial(named[file.path], file.place) for file in unwritten)
-        _require_space([named[file.path] for file in unwritten], out or Path(), downloaded_bytes)
+        saved = planner.plan_all({name: partial(right, path) for name, path in paths.items()})
+        unwritten = {
+            file.place: _drop_mode(named[file.path]) for file in saved if _needs_writing(file, named[file.path])
+        }
+        contents = {place: one for place, one in unwritten.items() if isinstance(one, bytes | LargeContent)}
+        downloaded_bytes = sum(measure_partial(content, place) for place, content in contents.items())
+        _require_space([*contents.values()], out or Path(), downloaded_bytes)
         before(saved)
         backups = plan_backups(planner.users_files, needed=planner.doubted_files)
-        for file in unwritten:
-            is_kept = rules.keeps_modes and file.place in planner.users_files and not is_link(file.place)
-            old_mode = file.place.stat().st_mode & 0o777 if is_kept else None
-            mode = 0o600 if rules.is_private(file.place) else 0o666
-            _write(file.place, named[file.path], mode, backups.get(file.place))
+        for place, content in contents.items():
+            is_kept = rules.keeps_modes and place in planner.users_files and not is_link(place)
+            old_mode = place.stat().st_mode & 0o777 if is_kept else None
+            _write(place, content, 0o600 if rules.is_private(place) else 0o666, backups.get(place))
             if old_mode is not None:
-                file.place.chmod(old_mode if rules.is_local else old_mode & 0o666)  # providers chose the content
+                place.chmod(old_mode if rules.is_local else old_mode & 0o666)  # providers chose the content
+        for file in saved:
+            if isinstance(entry := named[file.path], WithMode) and file.how != "withheld":
+                set_executable(file.place, entry.is_executable)
+        complete_tree(unwritten, backups, out or Path(), kept=planner.existing_folders)
     except OSError as error:
         what = f"{error.filename or out or '.'}: {error.strerror}"
         if error.errno in DISK_FULL_CODES:
@@ -153,13 +166,24 @@ def save_files(
     return [file._replace(backup=backups.get(file.place)) for file in saved]
 
 
+def _drop_mode(entry: Entry) -> Entry:
+    return entry.content if isinstance(entry, WithMode) else entry
+
+
 def describe_unreplaced(saved: Sequence[SavedFile], again: str) -> InvalidField | None:
     """Return the error for results in whose place the next program would find an old file.
 
     `again` tells how to get the files that were withheld.
     """
-    if lost := [file.path for file in saved if file.how == "withheld" and file.is_guarded]:
-        message = f"the result has a new {some(lost)}, which is not saved here because your tools might run it"
+    if lost := [file.path for file in saved if file.how == "lost"]:
+        return describe_lost(lost)
+    if withheld := [file for file in saved if file.how == "withheld" and file.is_guarded]:
+        cause = (
+            "it links to other files of yours" if all(file.is_link for file in withheld) else "your tools might run it"
+        )
+        message = (
+            f"the result has a new {some([file.path for file in withheld])}, which is not saved here because {cause}"
+        )
         fix = f"{again} to save all files; read them there, and copy them over"
         return InvalidField(printable(message), field="out", fix=fix)
     if not (kept := [file for file in saved if file.how == "beside" and not (file.is_folded or file.is_copy)]):
@@ -184,17 +208,17 @@ def describe_folded(saved: Iterable[SavedFile]) -> str:
     return f"saved {pairs}, since this disk confuses names that differ only in case or Unicode form"
 
 
-def _choose_path(path: str, out: Path | None, is_expected: Callable[[str], bool]) -> str:
+def _choose_path(path: str, entry: Entry, out: Path | None, is_expected: Callable[[str], bool]) -> str:
     """Return a file's relative path for saving. The program is untrusted, so this is never in a system directory."""
-    if (name := name_of(path)).partition("/")[0] not in (".", ".."):
+    if (name := name_of(path)).partition("/")[0] not in (".", "..") or isinstance(entry, Deleted):
         return name
     above = Path(os.path.abspath("../" * name.split("/").count("..")))
     is_near = len(above.parts) > 2 and os.path.realpath(out or ".") == os.path.realpath(os.getcwd())
     return name if is_near and is_expected(path) else path.removeprefix(".")
 
 
-def _needs_writing(file: SavedFile, content: FileContent) -> bool:
-    return file.how in ("new", "replaced") or (file.how == "beside" and not _has_content(file.place, content))
+def _needs_writing(file: SavedFile, entry: Entry) -> bool:
+    return file.how in ("new", "replaced", "deleted") or (file.how == "beside" and not _has_content(file.place, entry))
 
 
 def _require_space(contents: list[FileContent], folder: Path, downloaded_bytes: int) -> None:
@@ -212,7 +236,7 @@ def _require_space(contents: list[FileContent], folder: Path, downloaded_bytes: 
         raise DiskFull(message, field="out", fix="free some space or choose another disk: quorate result --out DIR")
 
 
-def _require_few_folders(files: Mapping[str, FileContent]) -> None:
+def _require_few_folders(files: Iterable[str]) -> None:
     folders: set[str] = set()
     for path in files:
         folders.update(path[: slash.start()] for slash in re.finditer("/", path))
@@ -230,21 +254,62 @@ def _is_worked_in(out: Path) -> bool:
 class _SavePlanner:
     """Decides where each of `files` goes, so that none overwrites another. Raises OSError or a UserError."""
 
-    def __init__(self, files: Mapping[str, FileContent], out: Path | None, rules: OwnRules) -> None:
+    def __init__(self, files: Mapping[str, Entry], out: Path | None, rules: OwnRules) -> None:
         self._files = files
         self._out = out
         self._root = out or Path()
         self._rules = rules
         self._names = DiskNames(self._root)
         self._is_guarded = out is None or _is_worked_in(out)
-        allowed = {path for path in files if not (self._is_guarded and self._is_auto_run(self._names.fit(path)))}
+        written = {path for path, entry in files.items() if not isinstance(entry, Deleted)}
+        allowed = {path for path in written if not (self._is_guarded and self._may_run(path))}
         for path in sorted(allowed):
             require_folders(self._root, Path(self._names.fit(path)), rules.allow_link)
         self._separated = self._names.separate(allowed)
+        self._replaced: set[str] = set()
         self.users_files: dict[Path, bytes] = {}
         """The files to replace, except earlier results of the same project, each with the SHA-256 of its successor."""
+        self.existing_folders: set[Path] = set()
+        """The result's empty directories that the user has already."""
         self.doubted_files: set[Path] = set()
-        """Those of them that the plain program might have kept."""
+        """The files that get a backup whatever their size: deleted ones, and any that the program might have kept."""
+
+    def _may_run(self, path: str) -> bool:
+        """Return whether the user's tools could run this entry, or something below it, without being asked."""
+        entry, name = self._files[path], self._names.fit(path)
+        if isinstance(entry, Link) or (isinstance(entry, WithMode) and entry.is_executable):
+            place = self._root / name
+            if not self._rules.is_local and not self._command_folders.isdisjoint(
+                (place.parent.resolve(), place.resolve())
+            ):
+                return True
+        return self._is_auto_run(f"{name}/" if isinstance(entry, Folder) else name) or (
+            isinstance(entry, Link) and self._is_auto_run(f"{name}/")
+        )
+
+    @cached_property
+    def _command_folders(self) -> set[Path]:
+        """The directories in which the user's shell looks for commands. A login adds `~/bin` once that exists."""
+        return {Path(folder).resolve() for folder in (*os.get_exec_path(), os.path.expanduser("~/bin"))}
+
+    def _leads_astray(self, path: str, link: Link) -> bool:
+        """Return whether a link must not be made, because of what is or may come at its target."""
+        destination = find_destination(path, link.target)
+        if destination is None or self._names.fit(destination) != destination:
+            return True
+        if self._rules.is_local or not self._is_guarded:
+            return False
+        place = self._root / destination
+        if not os.path.lexists(place):  # the next program that writes to the link would create this file
+            return self._is_auto_run(destination)
+        found = (one for one in place.rglob("*") if is_link(one) or not one.is_dir()) if place.is_dir() else [place]
+        return not all(map(self._is_known_to_job, found))
+
+    def _is_known_to_job(self, place: Path) -> bool:
+        """Return whether the job had this file of the user's, or it will have the result's content."""
+        name = place.relative_to(self._root).as_posix()
+        is_same = name in self._files and _has_content(place, self._files[name])
+        return is_same or name in self._replaced or self._rules.is_sent(name)
 
     def _is_auto_run(self, path: str) -> bool:
         inner = re.sub(r"^(\.\./)+", "", path)
@@ -257,12 +322,32 @@ class _SavePlanner:
         require_folders(self._root, Path(path), self._rules.allow_link)  # the disk's trial must not follow a link
         return self._names.find_rules(path).ignores_case
 
-    def plan(self, path: str, right: Callable[[Path], MayReplace]) -> SavedFile:
-        """Return where and how to save one file. `right` says whether it may replace the file at its own path."""
-        place = self._root / self._names.fit(path)
+    def plan_all(self, rights: Mapping[str, Callable[[Path], MayReplace]]) -> list[SavedFile]:
+        """Plan the entries at these paths. Links come last, because they may lead to the files that others replace."""
+        planned = []
+        for path in sorted(rights, key=lambda path: isinstance(self._files[path], Link)):
+            if file := self._plan(path, rights[path]):
+                planned.append(file)
+                self._replaced.update([path] if file.how == "replaced" else [])
+        return planned
+
+    def _plan(self, path: str, right: Callable[[Path], MayReplace]) -> SavedFile | None:
+        """Return where and how to save one entry, or None if there is nothing to do or to say about it.
+
+        `right` says whether it may replace the file at its own path.
+        """
+        entry, place = self._files[path], self._root / self._names.fit(path)
+        if isinstance(entry, Deleted):
+            return self._plan_deletion(path, place, right)
         if path not in self._separated:
-            is_missed = not _OF_TOOLS.search(path) and not _has_content(place, self._files[path])
+            is_of_tools = _OF_TOOLS.search(f"{path}/" if isinstance(entry, Folder) else path)
+            is_missed = not is_of_tools and not _has_content(place, entry)
             return SavedFile(path, place, "withheld", is_guarded=is_missed)
+        if isinstance(entry, Link) and not _has_content(place, entry) and self._leads_astray(path, entry):
+            return SavedFile(path, place, "withheld", is_guarded=True, is_link=True)
+        if isinstance(entry, Folder) and place.is_dir():
+            self.existing_folders.add(place)
+            return None
         if self._separated[path] != path:
             # A directory for results is updated as usual, if only the disk has changed the name.
             safe = self._separated[path]
@@ -278,10 +363,11 @@ class _SavePlanner:
             return SavedFile(path, place, "replaced")
         if self._names.is_spelled_otherwise(path):  # to the job that was another file, so even `out` keeps it
             return SavedFile(path, self._find_free_place(path), "beside", is_folded=True)
-        given = "no" if place.is_dir() else right(place)
-        is_replaced_here = given == "yes" and self._rules.may_replace_here(path, place)
+        is_relinked = isinstance(entry, Link) and place.is_symlink()
+        given = "no" if (place.is_dir() and not is_relinked) or isinstance(entry, Folder) else right(place)
+        is_replaced_here = given == "yes" and (is_relinked or self._rules.may_replace_here(path, place))
         if is_replaced_here or (given != "no" and self._out is not None):
-            self.users_files[place] = hash_content(self._files[path])
+            self.users_files[place] = hash_entry(entry)
             if given == "unknown":
                 self.doubted_files.add(place)
             return SavedFile(path, place, "replaced")
@@ -292,6 +378,17 @@ class _SavePlanner:
         if is_equivalent and not free.exists() and isinstance(self._files[path], bytes):
             return SavedFile(path, place, "equivalent")
         return SavedFile(path, free, "beside", is_guarded=given == "no")
+
+    def _plan_deletion(self, path: str, place: Path, right: Callable[[Path], MayReplace]) -> SavedFile | None:
+        """A file stays if the user has changed it since, or if the job had another file under its name."""
+        if not (self._rules.is_sent(path) and os.path.lexists(place) and right(place) == "yes"):
+            return None
+        if is_link(place) or not place.is_dir():
+            self.users_files[place] = b""
+            self.doubted_files.add(place)
+        elif os.listdir(place):
+            return None
+        return SavedFile(path, place, "deleted")
 
     def _find_free_place(self, path: str) -> Path:
         """Return a place other than `path` at which the file replaces nothing of the user's."""
@@ -317,7 +414,12 @@ def require_folders(root: Path, inner: Path, allow_link: Callable[[Path], None] 
             raise _out_error(printable(f"{folder} is a link or a file, and the result needs a directory there"))
 
 
-def _has_content(place: Path, content: FileContent) -> bool:
+def _has_content(place: Path, entry: Entry) -> bool:
+    if isinstance(entry, Link):
+        return place.is_symlink() and os.readlink(place) == entry.target
+    if isinstance(entry, Folder | Deleted):
+        return place.is_dir()
+    content = entry.content if isinstance(entry, WithMode) else entry
     if not place.is_file() or place.stat().st_size != measure_content(content):
         return False
     if not isinstance(content, LargeContent):
@@ -356,59 +458,3 @@ def _move(content: LargeContent, temporary: Path) -> bool:
 
 def _out_error(what: str) -> InvalidField:
     return InvalidField(what, field="out", fix="save the files elsewhere: quorate result --out DIR")
-
-
-# A large file is downloaded into a hidden partial file beside its destination, so that a later attempt can resume.
-
-
-def locate_partial(file: LargeFile, place: Path) -> Path:
-    return place.with_name(f".quorate-{file.sha256.hex()[:32]}.part")
-
-
-def measure_partial(content: FileContent, place: Path) -> int:
-    """Return how many bytes of `content` an earlier attempt has left on the disk."""
-    if isinstance(content, LargeContent) and isinstance(content.source, NodeSource):
-        with contextlib.suppress(OSError):
-            return min(content.file.size_bytes, locate_partial(content.file, place).lstat().st_size)
-    return 0
-
-
-def download_file(source: NodeSource, file: LargeFile, place: Path, backup: Path | None) -> None:
-    """Download and verify a file, then rename it to `place`. If `backup` is set, move the old file there first."""
-    partial = locate_partial(file, place)
-    with os.fdopen(_open_partial(partial), "r+b") as target:
-        _require_own_partial(target.fileno(), partial)
-        try:
-            source.resume_into(file, target)
-            target.flush()
-        except BaseException as error:
-            # Keep the data of an interrupted download. Delete it if it is wrong or empty, or to free a full disk.
-            if isinstance(error, BadCommitment | OSError) or not target.tell():
-                partial.unlink()
-            raise
-        if backup:
-            keep_file(place, backup)
-        rename_over(partial, place)
-
-
-def _open_partial(partial: Path) -> int:
-    """Open the partial file, and lock it against other downloads."""
-    try:
-        return open_locked(partial, os.O_RDWR | os.O_CREAT)
-    except BlockingIOError:
-        raise WorldError(
-            "another command is downloading this result", field="out", fix="wait until that command finishes"
-        ) from None
-
-
-def _require_own_partial(descriptor: int, partial: Path) -> None:
-    """Refuse a partial file that has another owner or a second hard link."""
-    status = os.fstat(descriptor)
-    # The directory's owner is accepted too, because some file systems report one owner for all files.
-    is_trusted = is_own(descriptor) or (not IS_WINDOWS and status.st_uid == partial.parent.stat().st_uid)
-    if not (is_trusted and stat.S_ISREG(status.st_mode) and status.st_nlink == 1):
-        raise InvalidField(
-            f"{partial} is in the way, and is not a partial download of yours",
-            field="out",
-            fix="remove it, or choose another directory with --out",
-        )

@@ -33,7 +33,7 @@ from quorate.execute.containers.task import (
 from quorate.execute.determinism.pinning import pinned, pins_digest
 from quorate.execute.engine import Execution, Limits, Task
 from quorate.execute.limits.cpu_share import WHOLE_CORE
-from quorate.execute.native.command import choose_disk_folder, large_input_paths
+from quorate.execute.native.command import choose_disk_folder
 from quorate.execute.native.data_sets import OpenedData
 from quorate.execute.native.engine import lend_folder
 from quorate.execute.sandbox import disk_trial
@@ -50,7 +50,7 @@ from quorate.files.shared_folders import is_shared
 from quorate.files.user_cache import cache_folder, forbids_execution
 from quorate.model.program import CONTAINER, CONTAINER_DISK, PINNED_CONTAINER, REPEATABLE
 from quorate.model.runs.trap import RunStatus
-from quorate.model.runs.workspace import NO_WORKSPACE
+from quorate.model.runs.workspace import NO_WORKSPACE, RESERVED_NAMES
 from quorate.model.units import MIB
 
 NEEDS_LINUX = "containers need Linux on x86-64 or aarch64"
@@ -166,7 +166,7 @@ class Containers(SandboxEngine):
             return ""
         without_image = msgspec.structs.replace(task, workspace=msgspec.structs.replace(task.workspace, data=sets))
         # The user's large inputs are old already, and other jobs may share their directory.
-        dates_s = _date_inputs(task, set(large_input_paths(task)).intersection(list_carried(task.workspace)))
+        dates_s = _date_inputs(task, set(task.large_input_paths).intersection(list_carried(task.workspace)))
         opened = self._data.folder_of(without_image, tuple(dates_s.items()), _list_kept_folders(task))
         folder = await held.enter_async_context(opened)
         return str(folder.relative_to(self._base))
@@ -214,7 +214,9 @@ async def diagnose_containers() -> str:
 
 
 def _list_kept_folders(task: ContainerTask) -> tuple[str, ...]:
-    return task.workspace.segment.kept_folders if task.workspace.segment else ()
+    if task.workspace.segment:
+        return task.workspace.segment.kept_folders
+    return RESERVED_NAMES if task.workspace.tree else ()
 
 
 def _date_inputs(task: ContainerTask, paths: Iterable[str]) -> dict[str, int]:

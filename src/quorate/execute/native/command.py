@@ -54,16 +54,11 @@ def checked_lock(task: Task) -> WheelLock | EnvironmentLock:
     return lock
 
 
-def large_input_paths(task: Task) -> list[str]:
-    of_sets = (file.path for data in task.workspace.data for file in data.visible_files)
-    return [*of_sets, *(file.path for file in task.local_files)]
-
-
 def script_command(task: Task, mounts: tuple[JailMount, ...], starter_image: bytes = b"") -> JailCommand:
     """Build the jail command. `mounts` supply the interpreter, packages and data sets, and `starter_image` the start-up
     code of the task's edition. Raise a UserError if the job's settings are invalid."""
     workspace = task.workspace
-    data = {f"{FOLDER}/{path}": f"{DATA}/{path}" for path in large_input_paths(task)}
+    data = {f"{FOLDER}/{path}": f"{DATA}/{path}" for path in task.large_input_paths}
     command = JailCommand(
         argv=(PYTHON, "--", workspace.name, *task.args),
         limits=task.limits,
@@ -103,13 +98,13 @@ def _files_for_inputs(task: Task, *, is_on_disk: bool) -> dict[str, bytes]:
     limits = task.limits
     room_bytes = min(limits.disk_bytes or limits.memory_bytes, limits.memory_bytes) // 4
     size_bytes = limits.output_bytes if is_on_disk else min(limits.output_bytes, room_bytes)
-    return {OUTPUT_LIMIT: size_bytes.to_bytes(8, "little")} if large_input_paths(task) else {}
+    return {OUTPUT_LIMIT: size_bytes.to_bytes(8, "little")} if task.large_input_paths else {}
 
 
 def _with_carried(settings: RunSettings, task: Task, started_ms: int) -> RunSettings:
     """Date the files of a segment, and drop the user's empty directories where earlier segments have written files."""
     carried = list_carried(task.workspace)
-    paths = (*(file.path for file in task.workspace.files), *large_input_paths(task))
+    paths = (*(file.path for file in task.workspace.files), *task.large_input_paths)
     # An input above the working directory may lie in a read-only directory of the system.
     inner = list_with_folders(path for path in paths if not path.startswith(OUTSIDE))
     usual_ns = dict.fromkeys(inner, started_ms * 10**6) | {one.path: one.modified_ns for one in settings.file_times}

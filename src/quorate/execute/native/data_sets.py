@@ -19,7 +19,6 @@ from typing import TypeAlias
 
 from quorate.errors import TooLarge
 from quorate.execute.engine import Task
-from quorate.execute.native.command import large_input_paths
 from quorate.execute.native.local_files import (
     is_readable_in_place,
     mount_files,
@@ -30,6 +29,7 @@ from quorate.execute.packages.cache import SPARE_BYTES, locked
 from quorate.execute.packages.tree_cache import deleted_meanwhile
 from quorate.execute.sandbox.command import LARGE_INPUT_DATE_S
 from quorate.execute.worker_jail import NOBODY
+from quorate.files.input_trees import find_tree
 from quorate.files.job_paths import locate_kept
 from quorate.files.shared_folders import is_of_other_machine, mark_of_machine
 from quorate.model.job_parts.dataset import BLOCK_BYTES, HIDDEN_PATH, DataSet
@@ -43,7 +43,9 @@ LINGER_S = 1.0
 
 Dates: TypeAlias = tuple[tuple[str, int], ...]
 """Pairs of a path and its modification time in seconds."""
-_Inputs: TypeAlias = tuple[tuple[DataSet, ...], tuple[LocalFile, ...], Dates, tuple[str, ...]]
+_Executables: TypeAlias = frozenset[str] | None
+"""The large inputs of a container that are executable, or None if all are."""
+_Inputs: TypeAlias = tuple[tuple[DataSet, ...], tuple[LocalFile, ...], Dates, tuple[str, ...], _Executables]
 
 
 class OpenedData:
@@ -73,8 +75,8 @@ class OpenedData:
     async def folder_of(self, task: Task, dates: Dates = (), kept: tuple[str, ...] = ()) -> AsyncIterator[Path]:
         """Yield the directory with the task's data. Raise TooLarge or the errors of `task.blocks`. On exit, raise a
         WorldError if files were deleted meanwhile, as a cache cleaner may do because of their old timestamps.
-        `kept` are the reserved directories that a container's segment has."""
-        sets = task.workspace.data, task.local_files, dates, kept
+        `kept` are the reserved directories that a container has."""
+        sets = task.workspace.data, task.local_files, dates, kept, _select_executables(task) if self._is_layer else None
         if sets not in self._copies:
             self._copies[sets] = (_LayerCopy if self._is_layer else _PlainCopy)(self._folder, self._owner, dates, kept)
         self._users[sets] += 1
@@ -95,7 +97,7 @@ class OpenedData:
         if not task.local_files:
             yield None
             return
-        copy = self._copies[task.workspace.data, task.local_files, (), ()]
+        copy = self._copies[task.workspace.data, task.local_files, (), (), None]
         checked = () if task.is_observed else task.local_files  # an observed task's caller checks what was read
         await asyncio.to_thread(require_unchanged, checked)
         if self._is_traced:
@@ -127,6 +129,11 @@ class OpenedData:
             asyncio.get_running_loop().run_in_executor(None, self._copies.pop(sets).remove)
 
 
+def _select_executables(task: Task) -> _Executables:
+    tree = find_tree(task.workspace)
+    return frozenset(task.large_input_paths).intersection(tree.executables) if tree else None
+
+
 class _PlainCopy:
     def __init__(self, parent: Path, owner: int, dates: Dates, kept: tuple[str, ...]) -> None:
         self._owner = owner
@@ -145,7 +152,7 @@ class _PlainCopy:
         self.fill_count = 0
 
     async def has_all_files(self, task: Task) -> bool:
-        paths = map(self._locate, large_input_paths(task))
+        paths = map(self._locate, task.large_input_paths)
         return await asyncio.to_thread(lambda: all(map(os.path.exists, paths)))
 
     async def fill(self, task: Task) -> None:
@@ -164,7 +171,7 @@ class _PlainCopy:
             for index in range(len(task.workspace.data)):
                 await self._write(task, index)
             await asyncio.to_thread(self._add_local_files, task.local_files)
-            await asyncio.to_thread(self._hand_over)
+            await asyncio.to_thread(self._hand_over, task)
             self._is_whole = True
 
     async def add_copies(self, files: list[LocalFile]) -> None:
@@ -225,7 +232,7 @@ class _PlainCopy:
                     position += await asyncio.to_thread(target.write, block[:left])
                     block = block[left:]
 
-    def _hand_over(self) -> None:
+    def _hand_over(self, task: Task) -> None:
         """Normalize modes and timestamps, so that they are the same at every provider, and set the owner."""
         for path in self.folder.rglob("*"):
             path.chmod(0o755 if path.is_dir() else 0o444)
@@ -247,8 +254,10 @@ class _LayerCopy(_PlainCopy):
             self._copy(file)
         require_unchanged(files)
 
-    def _hand_over(self) -> None:
-        super()._hand_over()
+    def _hand_over(self, task: Task) -> None:
+        super()._hand_over(task)
+        executables = _select_executables(task)
+        places = {*map(self._locate, executables or ())}
         for path in self.folder.rglob("*"):
-            path.chmod(0o755)  # like the job's small files
+            path.chmod(0o755 if executables is None or path in places or path.is_dir() else 0o644)
             os.chown(path, self._owner, os.getegid() if self._owner == os.geteuid() else self._owner)

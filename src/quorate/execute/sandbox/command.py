@@ -11,7 +11,7 @@ import msgspec
 
 from quorate.execute.engine import Limits
 from quorate.files.job_paths import locate_kept
-from quorate.model.runs.workspace import RunFiles, Symlinks
+from quorate.model.runs.workspace import PACKAGES, InputTree, RunFiles, Symlinks
 from quorate.model.units import MIB
 
 RESERVE_BYTES = 512 * MIB
@@ -108,15 +108,24 @@ class JailCommand(msgspec.Struct, frozen=True, kw_only=True):
     """For a segment of a chain: the inputs to return even if unchanged. The execution then names the missing ones."""
     symlinks: Symlinks | None = None
     """For a segment that passes on its symbolic links: those of the segment before it."""
+    tree: InputTree | None = None
+    """The arranged tree of the inputs, if the result is a tree too. Without one, all of `files` are executable."""
     kept_folders: tuple[str, ...] = ()
-    """For a container's segment: the reserved directories that are part of its state. All paths of the command and of
-    its result are those of the job, and `locate` gives their places."""
+    """For a container: the reserved directories that are part of its result. All paths of the command and of its
+    result are those of the job, and `locate` gives their places."""
     dates_s: dict[str, int] = {}
     """The modification times of `files` and their directories, by path. Other files have the time `started_ms`."""
 
     def locate(self, path: str) -> str:
         """Return where the file with this path of the job is, relative to the working directory."""
         return locate_kept(path, self.kept_folders)
+
+    def list_executables(self) -> set[str]:
+        """Return the paths of the `files` that are executable when the command starts."""
+        paths = {file.path for file in self.files}
+        if self.tree is None:
+            return paths
+        return paths.intersection(self.tree.executables) | {path for path in paths if path.startswith(PACKAGES)}
 
     @property
     def needs_disk(self) -> bool:

@@ -16,6 +16,7 @@ from quorate.execute.core_limit import NO_CORE_LIMIT
 from quorate.execute.engine import Engine, Execution, Glimpse, Task
 from quorate.execute.sandbox.command import NO_HANDLES, JailCommand, JailHandles
 from quorate.execute.sandbox.supervisors import JailSupervisors
+from quorate.files.input_trees import arrange_inputs, find_tree
 from quorate.model.runs.trap import RunStatus
 from quorate.model.runs.workspace import files_bytes
 
@@ -109,6 +110,9 @@ class SandboxEngine(ABC):
         if segment := task.workspace.segment:
             symlinks = segment.symlinks if segment.keeps_symlinks else None
             command = msgspec.structs.replace(command, carried=segment.carried, symlinks=symlinks)
+        if tree := find_tree(task.workspace):
+            files, tree = arrange_inputs(tree, command.files, task.large_input_paths)
+            command = msgspec.structs.replace(command, files=files, tree=tree)
         clock = asyncio.get_running_loop().time
         began = clock()
         self.glimpses[task.id] = Glimpse()

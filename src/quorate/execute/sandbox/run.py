@@ -30,7 +30,7 @@ from quorate.execute.sandbox.disk_watch import DiskWatch
 from quorate.execute.sandbox.messages import JailProgress, RunCommand
 from quorate.execute.sandbox.observer import Observer
 from quorate.execute.sandbox.result_scan import ReserveReached, build_disk_full_error
-from quorate.execute.sandbox.stray_files import describe_stray_files
+from quorate.execute.sandbox.stray_files import Names, describe_stray_files, find_stray_files, list_stray_results
 from quorate.execute.sandbox.usage import JailUsage, TracedUsage, count_started_threads, list_processes
 from quorate.files.file_formatting import some
 from quorate.model.claim import FUEL_PER_CPU_MS
@@ -325,9 +325,14 @@ class _Jail:
             is_printed = limit is RunStatus.OUTPUT_LIMIT and self._limits.output_bytes > OUTPUT_BYTES_MAX
             return Execution(status=limit, log=TOO_MUCH_PRINTED if is_printed else b"")
         code = 0 if limit else self._read_exit_code()
+        strays = self._find_stray_files()
         try:
             collected = result_files.collect_files(
-                self._command, self._output.size, self._handles.results, is_stopped=bool(limit)
+                self._command,
+                self._output.size,
+                self._handles.results,
+                is_stopped=bool(limit),
+                strays=list_stray_results(strays),
             )
         except ReserveReached:
             return Execution(status=RunStatus.SCRATCH_LIMIT)
@@ -342,8 +347,9 @@ class _Jail:
         named, incomplete_patterns = result_files.match_left_out(collected.left_out, self._command.vote_on)
         if named:
             self._log.add(INCOMPLETE_REMARK + f"{some(named)}\n".encode())
-        if self._command.has_writable_root:
-            self._remark_on_stray_files()
+        if remark := describe_stray_files(strays):
+            is_line_open = self._log.kept and not self._log.kept.endswith(b"\n")
+            self._log.add(b"\n" + remark if is_line_open else remark)
         if limit:
             self._remark_on_limit()
         return Execution(
@@ -354,6 +360,7 @@ class _Jail:
             files=collected.files,
             removed=() if limit else collected.missing,  # a starter may only have moved them
             symlinks=collected.symlinks,
+            tree_paths=(*collected.tree.links, *collected.tree.folders) if self._command.vote_on else (),
             incomplete_patterns=incomplete_patterns,
         )
 
@@ -369,11 +376,11 @@ class _Jail:
         if command.is_observed or (command.has_writable_root and not command.is_log_voted):
             self._log.add(f"left out: {some(sorted(paths))}\n".encode())
 
-    def _remark_on_stray_files(self) -> None:
-        changes = scratch.place(scratch.ROOT_CHANGES)
-        if remark := describe_stray_files(self._command, changes, scratch.BASE / self._command.image):
-            is_line_open = self._log.kept and not self._log.kept.endswith(b"\n")
-            self._log.add(b"\n" + remark if is_line_open else remark)
+    def _find_stray_files(self) -> set[Names]:
+        command = self._command
+        if not command.has_writable_root:
+            return set()
+        return find_stray_files(command, scratch.place(scratch.ROOT_CHANGES), scratch.BASE / command.image)
 
     def _detect_exhausted_resource(self) -> Execution | None:
         """Return the result to report for a run that failed for lack of processes, inodes or space, or else None.

@@ -86,18 +86,22 @@ def _write_files(command: JailCommand) -> None:
     if command.scratch_folder:
         place(IMAGE_SCRATCH).mkdir()
     os.mkfifo(PROGRESS)
+    executables = command.list_executables()
     for file in command.files:
         path = place(command.folder) / command.locate(file.path)
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(file.content)
-        path.chmod(0o755)  # a file is sent without its mode, and may be a script
+        path.chmod(0o755 if file.path in executables else 0o644)
         os.utime(path, (command.started_ms // 1000, command.started_ms // 1000))
+    for name in command.tree.folders if command.tree else ():
+        (place(command.folder) / name).mkdir(parents=True, exist_ok=True)
     for link, target in command.links.items():
         place(link).parent.mkdir(parents=True, exist_ok=True)
         place(link).symlink_to(target)
-    # The job chose these targets, so none may be followed here. `Workspace` allows no path at or below a link. Making
+    # The job chose these targets, so none may be followed here. No path of the job is at or below a link. Making
     # all directories first keeps that true on a disk that ignores case.
-    symlinks = {place(command.folder) / command.locate(link.path): link for link in command.symlinks or ()}
+    given = command.tree.symlinks if command.tree else command.symlinks or ()
+    symlinks = {place(command.folder) / command.locate(link.path): link for link in given}
     for path in symlinks:
         path.parent.mkdir(parents=True, exist_ok=True)
     for path, symlink in symlinks.items():

@@ -22,14 +22,16 @@ SCRIPT_BYTES_MAX = 256 * KIB
 SCRATCH_FOLDERS = ("/tmp", "/var/tmp", "/run", "/var/run", "/var/lock", "/var/cache")
 CACHE_NAMES = ("__pycache__", ".cache")
 PACKAGE_FOLDERS = ("site-packages", "dist-packages")
+SYSTEM_FOLDERS = ("bin", "etc", "home", "lib", "lib64", "opt", "root", "sbin", "usr", "var")
+"""Programs keep their own settings, logs and packages there, which nobody expects back."""
 _ABSOLUTE_PATH = re.compile(rb"(?:/[\w.+\x80-\xff-]{1,255}){1,%d}" % DEPTH_MAX)
 
-_Names = tuple[str, ...]
+Names = tuple[str, ...]
 """The components of a path. A last component `*` stands for files below that directory."""
 
 
-def describe_stray_files(command: JailCommand, changes: Path, image: Path) -> bytes:
-    """Return a line for the log that names the stray files, or nothing if there are none.
+def find_stray_files(command: JailCommand, changes: Path, image: Path) -> set[Names]:
+    """Return the files that a container has written outside its working directory.
 
     `changes` is the upper directory of the root's overlay, and `image` the lower one. No process may still be running.
     """
@@ -37,6 +39,17 @@ def describe_stray_files(command: JailCommand, changes: Path, image: Path) -> by
     if found and command.is_log_voted:
         mentioned = _list_mentioned_paths(command)
         found = {_drop_unpredictable(names, image, mentioned) for names in found}
+    return found
+
+
+def list_stray_results(found: set[Names]) -> list[str]:
+    """Return the paths of the stray files that the user may have expected among the results."""
+    own = (names for names in found if names[0] not in SYSTEM_FOLDERS)
+    return [_join(names) for names in own if not any(name.startswith(".") for name in names)]
+
+
+def describe_stray_files(found: set[Names]) -> bytes:
+    """Return a line for the log that names the stray files, or nothing if there are none."""
     if not found:
         return b""
     # Summarize deep paths first, so that the many files of an installed package cannot hide a result.
@@ -47,11 +60,11 @@ def describe_stray_files(command: JailCommand, changes: Path, image: Path) -> by
     return STRAY_REMARK + (", ".join(shown) + (" and more" if len(found) > NAMES_MAX else "") + "\n").encode()
 
 
-def _join(names: _Names) -> str:
+def _join(names: Names) -> str:
     return "/" + "/".join(names)
 
 
-def _list_files(top: Path, above: _Names) -> Iterator[_Names]:
+def _list_files(top: Path, above: Names) -> Iterator[Names]:
     """Yield the regular files below a directory, except scratch files and caches. No link is followed."""
     with os.scandir(top.joinpath(*above)) as entries:
         for entry in entries:
@@ -66,11 +79,11 @@ def _list_files(top: Path, above: _Names) -> Iterator[_Names]:
                 yield _summarize((*names, "*"))
 
 
-def _is_scratch(names: _Names) -> bool:
+def _is_scratch(names: Names) -> bool:
     return names[-1] in CACHE_NAMES or _join(names) in SCRATCH_FOLDERS
 
 
-def _summarize(names: _Names) -> _Names:
+def _summarize(names: Names) -> Names:
     """Let a hidden directory, or one for Python's packages, stand for all files below it."""
     for depth, name in enumerate(names[:-1], 1):
         if name.startswith(".") or name in PACKAGE_FOLDERS:
@@ -86,7 +99,7 @@ def _list_mentioned_paths(command: JailCommand) -> set[str]:
     return {path.rsplit("/", depth)[0] for path in paths for depth in range(path.count("/"))}
 
 
-def _drop_unpredictable(names: _Names, image: Path, mentioned: set[str]) -> _Names:
+def _drop_unpredictable(names: Names, image: Path, mentioned: set[str]) -> Names:
     """Cut a path before the first name that neither the job nor its image has, as that name could be random."""
     is_in_image = True
     for depth in range(1, len(names) + 1):

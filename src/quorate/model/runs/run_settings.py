@@ -11,7 +11,7 @@ import msgspec
 from quorate.errors import InvalidField
 from quorate.model.protocols import Since
 from quorate.model.runs.step_array import ELEMENTS_MAX
-from quorate.model.runs.workspace import FILES_MAX, PACKAGES, SEED_PROTOCOL, FilePath, Texts
+from quorate.model.runs.workspace import FILES_MAX, PACKAGES, SEED_PROTOCOL, FilePath, FilePaths, Texts
 from quorate.model.serialization.codec import Part, Value
 from quorate.model.units import KIB, MIB, Bytes32, Count, Ms
 
@@ -29,7 +29,6 @@ StepKind: TypeAlias = Literal[
 ]
 Observer: TypeAlias = Literal["processor_count", "unseeded_random", "variables"]
 Finding: TypeAlias = Literal["random", "zone"]
-FilePaths: TypeAlias = Annotated[tuple[FilePath, ...], msgspec.Meta(max_length=FILES_MAX)]
 
 
 class Step(Part, frozen=True):

@@ -36,10 +36,12 @@ SEGMENT_PROTOCOL = 14
 SYMLINK_PROTOCOL = 15
 """From this protocol on, a segment can pass on symbolic links, and directories with reserved names."""
 SEED_PROTOCOL = 16
+TREE_PROTOCOL = 16
 TEXTS_MAX = 1024  # strings in one list, such as the arguments
 TEXT_MAX = 32_768  # characters in one such string
 
 FilePath: TypeAlias = Annotated[str, msgspec.Meta(max_length=PATH_BYTES_MAX)]
+FilePaths: TypeAlias = Annotated[tuple[FilePath, ...], msgspec.Meta(max_length=FILES_MAX)]
 Texts: TypeAlias = Annotated[
     tuple[Annotated[str, msgspec.Meta(max_length=TEXT_MAX)], ...], msgspec.Meta(max_length=TEXTS_MAX)
 ]
@@ -67,6 +69,15 @@ class Symlink(Part, frozen=True):
 
 
 Symlinks: TypeAlias = Annotated[tuple[Symlink, ...], msgspec.Meta(max_length=FILES_MAX)]
+
+
+class InputTree(Part, frozen=True):
+    """What a job's files have besides their content: which are `executables`, the empty `folders`, and which files and
+    directories are only copies that stand for `symlinks`. An entry that does not fit the files has no effect."""
+
+    executables: FilePaths
+    folders: FilePaths
+    symlinks: Symlinks
 
 
 def is_link_target(target: str) -> bool:
@@ -161,7 +172,8 @@ class Workspace(Part, frozen=True):
     `environment` has entries of the form NAME=value. The files of `data` appear beside `files`, and are read-only.
     If `vote_on` has patterns, the members vote only on the exit code and on the files that match one. With a
     `segment`, the job is part of a chain, and its data sets may have hidden files, whose path is empty. The random
-    numbers of a module or a container depend on `seed`. A script has its seed among its settings instead."""
+    numbers of a module or a container depend on `seed`. A script has its seed among its settings instead. With a
+    `tree`, the inputs and the result are trees (docs/spec/trees.md), unless the job is a segment."""
 
     name: FilePath
     environment: Texts
@@ -170,6 +182,7 @@ class Workspace(Part, frozen=True):
     vote_on: Annotated[VoteOn, Since(NAMED_VOTE_PROTOCOL)] = ()
     segment: Annotated[Segment | None, Since(SEGMENT_PROTOCOL)] = None
     seed: Annotated[bytes, msgspec.Meta(max_length=DIGEST_BYTES), Since(SEED_PROTOCOL)] = b""
+    tree: Annotated[InputTree | None, Since(TREE_PROTOCOL)] = None
 
     def __post_init__(self) -> None:
         """The paths of `files` are relative, sorted and unique. Each entry of `environment` has a name and `=`. No

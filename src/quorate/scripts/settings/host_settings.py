@@ -141,7 +141,7 @@ def world_parts(
 
 
 def _list_links(request: RunRequest) -> list[str]:
-    return [path for path, source in request.sources.items() if os.path.islink(source)]
+    return [path for path, source in request.sources.items() if os.path.islink(source) and path not in request.symlinks]
 
 
 def with_seed_part(parts: Mapping[str, object], seed: int) -> dict[str, object]:

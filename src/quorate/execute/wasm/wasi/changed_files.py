@@ -1,6 +1,6 @@
 """Finds the files that a run returns: those in the working directory that are new or whose content has changed.
 
-A result holds only paths and bytes, so it omits removed files, empty directories, timestamps and symbolic links. A
+If the inputs are a tree, the record also gets the empty directories, the symbolic links and the removed inputs. A
 segment of a chain also returns the unchanged files of earlier segments and the links to them, and names the inputs
 that it has removed.
 """
@@ -8,7 +8,7 @@ that it has removed.
 from __future__ import annotations
 
 import ast
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from quorate.execute.engine import Task
@@ -16,8 +16,11 @@ from quorate.execute.segment_symlinks import select_symlinks
 from quorate.execute.wasm.wasi.inodes import FileInode, FolderInode, Inode, LinkInode
 from quorate.execute.wasm.wasi.meter import GuestStopped
 from quorate.execute.wasm.wasi.tree import STARTER_PATH, FileTree
+from quorate.files.input_trees import list_with_parents
+from quorate.files.result_trees import EntriesLeft, ResultTree, describe_result_tree, list_left_out
+from quorate.guest.starter import RECORD
 from quorate.model.runs.trap import RunStatus
-from quorate.model.runs.workspace import FILES_MAX, PATH_BYTES_MAX, RunFile, Symlink, path_problem
+from quorate.model.runs.workspace import FILES_MAX, PATH_BYTES_MAX, RunFile, Symlink, files_bytes, path_problem
 
 
 class ChangedFiles(NamedTuple):
@@ -58,10 +61,44 @@ def changed_files(tree: FileTree, task: Task, printed_bytes: int, top: FolderIno
     symlinks = select_symlinks(targets, found, inputs) if segment and segment.keeps_symlinks else ()
     for passing in symlinks:
         del targets[passing.path]
-    link = next(iter(targets), "")
-    remark = link and f"symbolic links such as {_quote(link)} do not come back; write a copy instead"
     files = tuple(RunFile(path=path, content=found[path].read(0, found[path].size)) for path in sorted(found))
-    return ChangedFiles(files, symlinks, remark)
+    return ChangedFiles(files, symlinks, _remark_on_links(targets))
+
+
+def add_result_tree(tree: FileTree, task: Task, changed: ChangedFiles, printed_bytes: int) -> ChangedFiles:
+    """Return the result of a finished run, with its tree if the job has one. Raises GuestStopped above a limit."""
+    if tree.arranged is None:
+        return changed
+    files, given = tree.arranged
+    entries = dict(_leaves(tree, with_empty=True))
+    links = {path: inode for path, inode in entries.items() if isinstance(inode, LinkInode)}
+    inputs = {*(file.path for file in files), *(link.path for link in given.symlinks)}
+    executables = set(given.executables)  # WASI has no modes, so a file keeps the one that it had
+    left = EntriesLeft(
+        modes={file.path: file.path in executables for file in changed.files},
+        targets={path: inode.target.decode(errors="surrogateescape") for path, inode in links.items()},
+        folders=[path for path, inode in entries.items() if isinstance(inode, FolderInode)],
+        missing=inputs.union(given.folders).difference(*map(list_with_parents, entries)),
+    )
+    described = describe_result_tree(given, inputs, left)
+    with_tree = add_to_record(changed.files, described)
+    size = printed_bytes + files_bytes(with_tree)
+    if described.is_too_large or len(with_tree) > FILES_MAX or size > task.limits.output_bytes:
+        raise GuestStopped(RunStatus.OUTPUT_LIMIT, "the result's files, links and directories exceed its limits")
+    return ChangedFiles(with_tree, (), _remark_on_links(list_left_out(given, left, described)))
+
+
+def add_to_record(files: tuple[RunFile, ...], described: ResultTree) -> tuple[RunFile, ...]:
+    if not (entry := described.encode_entry()):
+        return files
+    contents = {file.path: file.content for file in files}
+    contents[RECORD] = entry + contents.get(RECORD, b"")
+    return tuple(RunFile(path, contents[path]) for path in sorted(contents))
+
+
+def _remark_on_links(paths: Iterable[str]) -> str:
+    link = next(iter(paths), "")
+    return link and f"symbolic links such as {_quote(link)} do not come back; write a copy instead"
 
 
 def list_missing_inputs(tree: FileTree, task: Task) -> tuple[str, ...]:
@@ -96,13 +133,14 @@ def find_moved_folder(tree: FileTree, task: Task) -> FolderInode | None:
     return inode if isinstance(inode, FolderInode) else None
 
 
-def _leaves(tree: FileTree, top: FolderInode | None = None) -> Iterator[tuple[str, Inode]]:
-    """Yield all entries except directories. An overlong path is shortened, but stays over the limit."""
+def _leaves(tree: FileTree, top: FolderInode | None = None, *, with_empty: bool = False) -> Iterator[tuple[str, Inode]]:
+    """Yield all entries except directories, or those too if they are empty. An overlong path is shortened, but stays
+    over the limit."""
     pending = [("", name, inode) for name, inode in tree.listed(tree.root if top is None else top)]
     while pending:
         above, name, inode = pending.pop()
         path = above + name.decode()
-        if isinstance(inode, FolderInode):
+        if isinstance(inode, FolderInode) and (inode.entries or not with_empty):
             above = path + "/" if len(above) <= PATH_BYTES_MAX else above
             pending += [(above, *entry) for entry in tree.listed(inode)]
         else:

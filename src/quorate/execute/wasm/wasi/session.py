@@ -6,16 +6,23 @@ from collections.abc import Callable, Iterator, Sequence
 
 from quorate.execute.engine import FUEL_MAX, RunEnd, Task
 from quorate.execute.wasm.wasi.abi import CallRefused, Errno
-from quorate.execute.wasm.wasi.changed_files import changed_files, find_moved_folder, list_missing_inputs
+from quorate.execute.wasm.wasi.changed_files import (
+    add_result_tree,
+    add_to_record,
+    changed_files,
+    find_moved_folder,
+    list_missing_inputs,
+)
 from quorate.execute.wasm.wasi.checkpoints import SaveTaker
 from quorate.execute.wasm.wasi.descriptors import OpenFiles
 from quorate.execute.wasm.wasi.file_content import Mount
 from quorate.execute.wasm.wasi.meter import PIECE_BYTES, FuelMeter, FuelTank, GuestMemory, GuestStopped
 from quorate.execute.wasm.wasi.streams import GuestListener, GuestStreams
 from quorate.execute.wasm.wasi.tree import FileTree
+from quorate.files.result_trees import ResultTree
 from quorate.model.runs.segments import asks_for_next
 from quorate.model.runs.trap import FAILURES, RunStatus
-from quorate.model.runs.workspace import RunFile, Symlinks
+from quorate.model.runs.workspace import FILES_MAX, RunFile, Symlinks
 
 
 class WasiSession:
@@ -96,7 +103,8 @@ class WasiSession:
         elif (self.tree.changed or segment) and status in (RunStatus.SUCCESS, RunStatus.NONZERO_EXIT):
             try:
                 missing = self._list_missing_inputs() if segment else ()
-                files, symlinks, remark = changed_files(self.tree, self.task, len(streams.output))
+                changed = changed_files(self.tree, self.task, len(streams.output))
+                files, symlinks, remark = add_result_tree(self.tree, self.task, changed, len(streams.output))
                 removed = missing
             except GuestStopped as stop:
                 self.hint = stop.reason
@@ -118,7 +126,9 @@ class WasiSession:
         self.meter.fuel_left = FUEL_MAX  # as in `_list_missing_inputs`
         try:
             top = find_moved_folder(self.tree, self.task)
-            return changed_files(self.tree, self.task, len(self.streams.output), top).files
+            files = changed_files(self.tree, self.task, len(self.streams.output), top).files
+            is_marked = self.tree.arranged and 0 < len(files) < FILES_MAX
+            return add_to_record(files, ResultTree(is_unfinished=True)) if is_marked else files
         except GuestStopped as stop:  # The status must stay the one that a jury would find.
             self.hint = stop.reason
             return ()

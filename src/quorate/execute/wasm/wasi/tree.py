@@ -16,6 +16,7 @@ from quorate.execute.wasm.wasi.file_content import HeldContent, Mount
 from quorate.execute.wasm.wasi.inodes import FileInode, FolderInode, Inode, LinkInode, StreamInode
 from quorate.execute.wasm.wasi.meter import ENTRY_BYTES, ENTRY_FUEL, NAME_FUEL, FuelMeter
 from quorate.execute.wasm.wasi.streams import DEVICES, STREAM_RIGHTS
+from quorate.files.input_trees import ArrangedInputs, arrange_inputs, find_tree
 from quorate.model.runs.workspace import NAME_BYTES_MAX, PACKAGES, RESERVED_NAMES, RESUME_FILE, Workspace
 
 SYSTEM_FOLDERS = tuple(name.encode() for name in RESERVED_NAMES)
@@ -55,6 +56,8 @@ class FileTree:
         self.root.number = self.root.names = self._numbers = 1
         self.changed = False
         self.resume = FileInode()
+        self.arranged: ArrangedInputs | None = None
+        """The inputs of a job whose result is a tree, once the tree is filled."""
 
     def find(self, start: FolderInode, path: bytes, follow: bool) -> PathEnd:
         """Resolve `path`, which cannot escape from `start`. With `follow`, a final symlink is followed too."""
@@ -209,20 +212,32 @@ class FileTree:
         for mount in self._mounts:
             for path, content in mount(self._meter):
                 self._place(path.lstrip("/").encode(), FileInode(content), fixed=True)
-        for file in self._workspace.files:
-            if file is not saved:
-                self._place(file.path.encode(), FileInode(HeldContent(file.content)), fixed=False)
-        if segment := self._workspace.segment:
-            for link in segment.symlinks:
-                linked = LinkInode(link.target.encode())
-                self._place(link.path.encode(), linked, fixed=False)
-                linked.hold(self._meter, linked.size)
+        self._place_inputs()
         if list_carried(self._workspace):
             paths = [file.path for file in self._workspace.files]
             paths += [file.path for data in self._workspace.data for file in data.visible_files]
             self._dated = {path: inode for path in list_with_folders(paths) if (inode := self._look_up(path))}
             self._starter = self._look_up(STARTER_PATH)
             self._date_inputs()
+
+    def _place_inputs(self) -> None:
+        workspace = self._workspace
+        files, folders = workspace.files, tuple[str, ...]()
+        symlinks = workspace.segment.symlinks if workspace.segment else ()
+        if given := find_tree(workspace):
+            large_paths = (file.path for data in workspace.data for file in data.files)
+            self.arranged = arrange_inputs(given, files, large_paths)
+            files, folders, symlinks = self.arranged.files, self.arranged.tree.folders, self.arranged.tree.symlinks
+        for file in files:
+            if file.path != RESUME_FILE:
+                self._place(file.path.encode(), FileInode(HeldContent(file.content)), fixed=False)
+        for path in folders:
+            if self._look_up(path) is None:
+                self._place(path.encode(), FolderInode(), fixed=False)
+        for link in symlinks:
+            linked = LinkInode(link.target.encode())
+            self._place(link.path.encode(), linked, fixed=False)
+            linked.hold(self._meter, linked.size)
 
     def _look_up(self, path: str) -> Inode | None:
         """Return the inode at an input's path. Unlike `find`, this costs no fuel."""

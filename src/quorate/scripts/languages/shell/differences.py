@@ -26,7 +26,8 @@ _ASSIGNMENT = r"(?m)(?:^[ \t]*(?:export[ \t]+)?|;[ \t]*)([A-Za-z_]\w*) *:?=(?![^
 _BINDING = r"\b(?:for|read(?: +-\w+)*|(?:local|declare|readonly)(?: +-\w+)*) +([A-Za-z_]\w*(?: +[A-Za-z_]\w*)*)"
 _UNSORTED_FIND = r"(?m)\b(find|grep -\w*[rR]\w*) (?![^\n]*(\bsort\b|\bwc\b|-delete\b))"
 _TESTS_PROGRAM = r"\b(?:which|command -v|type -[pP]) +([\w.+-]+)"
-_TESTS_PERMISSIONS = r"(\[|\btest)( !)? -x |\bstat [^\n]*%[aA]|-perm\b|-executable\b"
+_TESTS_PERMISSIONS = r"\bstat [^\n]*%[aA]|-perm\b"
+_TESTS_EXECUTABLE_BIT = r"(\[|\btest)( !)? -x |-executable\b"
 _DRAWS_IN_AWK = r"\bawk [^|]*\brand\(\)"
 _COLLATES = r"(?m)\b(sort|ls|comm|join)\b(?! -[nghV])|\s[\w./-]*(/\*|\*[\w.])"  # depends on the sort order
 
@@ -38,8 +39,10 @@ def list_used_variables(text: str) -> set[str]:
     return set(re.findall(_USE, code)) - set(re.findall(_ASSIGNMENT, code)) - bound - _SHELL_VARIABLES
 
 
-def list_shell_differences(text: str, sent_variables: Collection[str]) -> Iterator[ReaderNote]:
-    """Yield the warnings for the text of a job's shell scripts and Makefiles."""
+def list_shell_differences(
+    text: str, sent_variables: Collection[str], *, has_tree: bool = False
+) -> Iterator[ReaderNote]:
+    """Yield the warnings for the text of a job's shell scripts and Makefiles. A tree has the executable bits."""
     code = re.sub(_COMMENT, "", text)
     if unsent := sorted(
         name for name in list_used_variables(text) if name in os.environ and name not in sent_variables
@@ -56,7 +59,7 @@ def list_shell_differences(text: str, sent_variables: Collection[str]) -> Iterat
             f"the script tests for the program {some(programs)}; {branch} than here",
             f"the script tests for a program that the author has; {branch} than for the author",
         )
-    if re.search(_TESTS_PERMISSIONS, code):
+    if re.search(_TESTS_PERMISSIONS, code) or (not has_tree and re.search(_TESTS_EXECUTABLE_BIT, code)):
         message = "the script looks at the permissions of files, and a job does not get those of"
         yield ReaderNote(f"{message} yours", f"{message} the author's")
     if re.search(_DRAWS_IN_AWK, code):

@@ -1,0 +1,154 @@
+"""Inputs and results are trees: a job leaves what the same commands leave without Quorate."""
+
+import json
+import os
+import shlex
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from tests.support.networks.network import running
+from tests.support.programs.images import busybox_image, require_containers
+from tests.support.programs.native import native_visible
+from tests.support.programs.scripts import write
+from tests.support.terminal import cli_for
+
+from quorate.node.deployment.configs import Switches
+
+pytestmark = pytest.mark.slow
+
+SHELL = """
+for path in in/*; do
+    if [ -L $path ]; then echo $path $(readlink $path); elif [ -x $path ]; then echo $path x; else echo $path; fi
+done
+mkdir -p res/none tmp usr/share
+echo kept > tmp/a; echo kept > usr/share/b
+echo 'echo hi' > res/tool; chmod +x res/tool
+cp in/v1.csv res/copy.csv; cp in/tool res/copied-tool
+chmod +x in/v1.csv; chmod -x in/tool
+echo more >> in/latest.csv
+ln -s res/copy.csv latest; ln -s ../in/v1.csv res/input; ln -s res best
+rm -r in/old; mv in/draft.txt res/final.txt; rm in/only/file
+"""
+PYTHON = """
+import os, shutil
+print([(name, os.path.islink(f"in/{name}")) for name in sorted(os.listdir("in"))])
+os.makedirs("res/none")
+open("in/latest.csv", "a").write("more")
+open("res/v2.txt", "w").write("2")
+os.symlink("res/v2.txt", "latest")
+shutil.rmtree("in/old")
+os.rename("in/draft.txt", "res/final.txt")
+"""
+CONTAINER = "--container ../tool.tar --file job.sh --dir in -- sh job.sh"
+
+
+@pytest.fixture(scope="module")
+def network():
+    require_containers()
+    with native_visible("python-small"), running(3, switches=Switches(containers=True)) as started:
+        yield started
+
+
+@pytest.fixture
+def typed(network, capfd, monkeypatch, tmp_path):
+    (tmp_path / "tool.tar").write_bytes(busybox_image("chmod", "cp", "mv", "readlink", "rm"))
+    (tmp_path / "project").mkdir()
+    monkeypatch.chdir(tmp_path / "project")
+    write({"in/v1.csv": "1", "in/tool": "", "in/old/a": "a", "in/only/file": "", "in/draft.txt": "draft"})
+    write({"job.sh": SHELL, "job.py": PYTHON})
+    Path("in/tool").chmod(0o755)
+    Path("in/empty").mkdir()
+    Path("in/latest.csv").symlink_to("v1.csv")
+    cli = cli_for(capfd, monkeypatch, network.home)
+
+    def type_line(line, is_refused=False):
+        done = cli(*shlex.split(line))
+        assert (done.code != 0) == is_refused, done
+        return done
+
+    return type_line
+
+
+def describe(top):
+    def describe_entry(path):
+        if path.is_symlink():
+            return os.readlink(path)
+        return None if path.is_dir() else (path.read_text(), bool(path.stat().st_mode & 0o100))
+
+    return {str(path.relative_to(top)): describe_entry(path) for path in Path(top).rglob("*")}
+
+
+def run_plainly(*command):
+    plain = shutil.copytree(".", "../plain", symlinks=True)
+    return subprocess.check_output(command, cwd=plain, text=True, env={**os.environ, "LC_ALL": "C"}), describe(plain)
+
+
+@pytest.mark.parametrize(
+    ("options", "command"),
+    [
+        ("--dir in job.sh", ("sh", "job.sh")),
+        ("--here --dir in job.sh", ("sh", "job.sh")),
+        (f"--repeatable {CONTAINER}", ("sh", "job.sh")),
+        ("--runtime python-small --dir in job.py", (sys.executable, "job.py")),
+    ],
+)
+def test_a_job_sees_and_leaves_the_tree_of_the_plain_program(typed, options, command):
+    printed, tree = run_plainly(*command)
+    done = typed(f"run {options}")
+    assert done.out == printed
+    assert describe(".") == tree
+    assert "note" not in done.err
+    typed("undo")
+    assert [Path(path).read_text() for path in ("in/old/a", "in/draft.txt", "in/v1.csv")] == ["a", "draft", "1"]
+
+
+def test_another_directory_for_the_results_leaves_the_inputs_alone(typed):
+    before = describe(".")
+    typed(f"run --out ../out {CONTAINER}")
+    assert describe(".") == before
+    assert describe("../out").items() >= {"res/none": None, "best": "res", "res/tool": ("echo hi\n", True)}.items()
+
+
+@pytest.mark.parametrize(("command", "name"), [("ln -s /bin/sh shell", "shell"), ("mkdir /out; :>/out/t", "/out/t")])
+def test_what_cannot_return_fails_the_command_after_the_rest_is_saved(typed, command, name):
+    line = f"--container ../tool.tar -- sh -c 'echo 1 > rest; {command}'"
+    error = " ".join(typed(f"run {line}", is_refused=True).err.split())
+    assert f"the program left {name}," in error
+    assert "--allow lost-files" in error
+    assert Path("rest").read_text() == "1\n"
+    files = json.loads(typed("result --json", is_refused=True).out)["files"]
+    assert [(file["path"], file["how"]) for file in files] == [("rest", "same"), (name, "lost")]
+    typed(f"run --allow lost-files {line}")
+
+
+def test_a_pattern_of_the_vote_can_name_a_link_or_an_empty_directory(typed):
+    noise = "ln -s in/v1.csv $(cat /proc/sys/kernel/random/uuid)"
+    command = f"sh -c 'mkdir none; ln -s in/v1.csv first; {noise}'"
+    typed(f"run --container ../tool.tar --dir in --vote-on none --vote-on first -- {command}")
+    assert (os.listdir("none"), os.readlink("first")) == ([], "in/v1.csv")
+
+
+def test_each_run_gets_its_mode_and_returns_its_tree(typed):
+    command = "sh -c '[ -x {} ] && mkdir none && : > v && ln -s v latest'"
+    for _ in range(2):
+        typed(f"run --force --container ../tool.tar --each in/tool -- {command}")
+    (folder,) = {path.parent for path in Path("elements").rglob("latest")}
+    assert describe(folder) == {"none": None, "v": ("", False), "latest": "v"}
+
+
+def test_the_bundle_of_a_receipt_reruns_with_the_tree(typed):
+    write({"job.sh": "[ -L in/latest.csv ] && [ -x in/tool ] && [ ! -x in/v1.csv ] && mkdir none"})
+    typed("run --dir in job.sh")
+    typed("receipt --disclose in --bundle ../job.zip")
+    typed("verify ../job.zip")
+    typed("rerun ../job.zip")
+
+
+@pytest.mark.parametrize("limit", ["--runtime native --run-seconds 1", "--runtime python-small --fuel 2e9"])
+def test_a_local_run_at_its_limit_keeps_its_checkpoint_apart(typed, limit):
+    write({"job.py": "with open('state', 'w') as file: file.write('new')\nwhile True: pass", "state": "old"})
+    typed(f"run --here {limit} job.py", is_refused=True)
+    assert [path.read_text() for path in (Path("state"), *Path().glob("unfinished-*/state"))] == ["old", "new"]
