@@ -302,7 +302,7 @@ class RunRecord:
             lines.append(ReaderNote(message, "the job's packages stood in for an environment that the script entered"))
         job = self._origin.job if self._origin else JobFolders()
         lost = self._sent - self._made  # tools such as Snakemake delete a result before rewriting it
-        if len(self._parts) == 1 and self._parts[0].ok:
+        if lost and len(self._parts) == 1 and self._parts[0].ok:
             lost.difference_update(read_result_tree(self._parts[0].record).deleted)
         if removed := [path for path in map(_relative, self._of("removed")) if job.path_of(path) in lost]:
             lines.append(
