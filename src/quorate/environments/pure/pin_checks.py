@@ -14,7 +14,7 @@ from quorate.environments.projects.project_files import COMMAND, ProjectFiles
 from quorate.environments.projects.python_requests import PythonRequest
 from quorate.environments.projects.uv_settings import is_public_index
 from quorate.environments.version_options import NEAREST, UnmetPin
-from quorate.errors import Fix
+from quorate.errors import Fix, Options
 from quorate.execute.runtimes.published import PublishedRuntime
 from quorate.files.file_formatting import some
 from quorate.files.user_notes import ImportantNote
@@ -31,8 +31,8 @@ class OtherEnvironment(UnmetPin):
     overrides. `what` names the difference."""
 
     def __init__(self, message: str, runtime: str, what: str = "Python", field: str = "python") -> None:
-        self.way_out = f"accept the {what} of WebAssembly with --runtime {runtime}"
-        super().__init__(message, field=field, fix=f"use the runtime native, or {self.way_out}")
+        self.way_out = Fix(f"accept the {what} of WebAssembly with ", Options(runtime=runtime))
+        super().__init__(message, field=field, fix=Fix("use the runtime native, or ", self.way_out))
 
 
 class PinChecks:

@@ -94,7 +94,6 @@ class Locking:
     """Locks the wanted packages of one job.
 
     After `wheels` returns, `conda` has the conda packages, and `made` the packages whose wheels were built from source.
-    `has_other_versions` is true if a version that the user has installed could not be kept.
     """
 
     def __init__(self, wanted: WantedPackages, sources: PackageSources) -> None:
@@ -125,7 +124,6 @@ class Locking:
         self.conda = CondaLock()
         self.made: set[str] = set()
         self.left_out: list[str] = []
-        self.has_other_versions = False
         self.notes: list[str] = []
         self.warnings: list[str] = []
 
@@ -778,7 +776,6 @@ class Locking:
             self.warnings.append(f"pip runs after conda, so {new} replaces {old}")
             summary = tuple((title, line.replace(old, new)) for title, line in self.conda.summary)
             self.conda = self.conda._replace(summary=summary)
-        self.has_other_versions = bool(others)
         for form, names in (
             ("with --nearest-versions, the job uses {}", changes),
             ("with --nearest-versions, the job leaves out {}, because no version can run in a job", left_out),

@@ -329,19 +329,10 @@ class _PythonJob:
         )
 
     def _find_packages(self) -> _Attempt:
-        """Choose the version of Python from the available hints, and resolve the packages for it.
-
-        A function uses the Python of the jail's root file system if its packages allow that, because providers of
-        release 0.3.0 have no other Python.
-        """
+        """Choose the version of Python from the available hints, and resolve the packages for it."""
         active = self._active
         as_of = self._needs.options.as_of
         hints = [PythonRequest(active.python, active.name)] if active and active.python else []
-        if self._is_function and hints:
-            with suppress(MissingPackage):
-                attempt = self._attempt([])
-                if not attempt.locking.has_other_versions or attempt.choice.is_required:
-                    return attempt
         notebooks = [
             (read.script.notebook, read.script.path)
             for read in (*self._needs.steps, *self._needs.helpers)

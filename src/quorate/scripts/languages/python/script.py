@@ -119,13 +119,18 @@ class ReadScript(NamedTuple):
 
     @property
     def recorded_python(self) -> PythonRequest | None:
-        """The Python version that the user has worked with: the notebook's, or else the activated environment's."""
+        """The Python version that the user has worked with: the notebook's, a function's caller's, or else the
+        activated environment's."""
         notebook = self.script.notebook
         importer = self.importer
         if notebook and notebook.python_version:
             return PythonRequest(notebook.python_version, self.script.path)
-        is_apart = importer.is_running or importer.has_block or importer.versions.packages_from or not importer.folder
-        activated = None if is_apart or importer.versions.python else activated_python()
+        if importer.has_block or importer.versions.packages_from or importer.versions.python or not importer.folder:
+            return None
+        if importer.is_running:
+            (caller,) = importer.environments()
+            return PythonRequest(caller.python, caller.name) if caller.python else None
+        activated = activated_python()
         return PythonRequest(*activated) if activated else None
 
     def guest_files(self) -> dict[str, bytes]:
