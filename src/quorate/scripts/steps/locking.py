@@ -354,13 +354,16 @@ class _PythonJob:
         return [PythonRequest(each.python, each.name) for each in entered]
 
     def _find_activated_python(self) -> list[PythonRequest]:
-        """Return the activated environment's Python version, if that environment applies to the job.
+        """Return the Python version of a function's caller or of the activated environment, if that applies to the job.
 
         The version counts even if the job imports nothing from there, because results can differ between versions.
         """
         needs = self._needs
-        is_apart = self._is_function or self._projects.is_closed or needs.options.packages_from or not needs.folder
-        activated = None if is_apart else activated_python()
+        if self._projects.is_closed or needs.options.packages_from or not needs.folder:
+            return []
+        if self._is_function:
+            return [python for read in needs.steps if (python := read.recorded_python)]
+        activated = activated_python()
         return [PythonRequest(*activated)] if activated else []
 
     def _attempt(self, hints: Sequence[PythonRequest]) -> _Attempt:
