@@ -102,6 +102,8 @@ class RunRequest:
     """For a script: the large files that are not packed into the job's input. `builder_of` sets this field."""
     sources: Mapping[str, Path] = field(default_factory=dict, repr=False)
     """The local path of each file from `files` and `folders`, by path in the job. `builder_of` sets this field."""
+    has_tree: bool = True
+    """False for a chain or a bundle, whose inputs and result have only the content of files, like a project's."""
     symlinks: Collection[str] = field(default=(), repr=False)
     """The paths that are symbolic links in the job too. `builder_of` sets this field."""
     each_files: Sequence[str] = field(default=(), repr=False)

@@ -20,6 +20,7 @@ from quorate.scripts.job_files import listed
 
 pytestmark = pytest.mark.slow
 
+LOSSY = ("--allow", "lost-files")
 NOISY = "mkdir out; echo 42 > out/answer; cat /proc/sys/kernel/random/uuid > run.log; cat run.log; cat run.log >&2"
 
 
@@ -94,8 +95,8 @@ def test_files_outside_the_working_directory_are_named_where_no_log_is_shown(net
 
 
 def test_a_lost_link_is_named_once_by_each_command(net: Network, tmp_path: Path) -> None:
-    script = "echo 1 > table.csv; ln -s table.csv latest.csv"
-    shown = run(net, script=script).stderr
+    script = "echo 1 > table.csv; ln -s /bin/sh latest.csv"
+    shown = run(net, *LOSSY, script=script).stderr
     assert (shown.count("latest.csv"), shown.count("write a copy")) == (1, 1)
     assert quorate(net.home, "result").stderr.count("namely latest.csv; write a copy") == 1
     (note,) = json.loads(quorate(net.home, "result", "--json").stdout)["notes"]
@@ -103,9 +104,9 @@ def test_a_lost_link_is_named_once_by_each_command(net: Network, tmp_path: Path)
     for name in ("a.in", "b.in", "elements/gone"):
         (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).touch()
-    shown = run(net, "--each", "*.in", script=script).stderr
+    shown = run(net, *LOSSY, "--each", "*.in", script=script).stderr
     assert (shown.count("left out"), shown.count("for a.in, and similarly for 1 other run: left out")) == (1, 1)
-    (note,) = json.loads(run(net, "--json", "--each", "*.in", script=script).stdout)["notes"]
+    (note,) = json.loads(run(net, *LOSSY, "--json", "--each", "*.in", script=script).stdout)["notes"]
     assert note.startswith("not from this run: elements/gone;")
 
 

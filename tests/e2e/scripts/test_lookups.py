@@ -191,8 +191,8 @@ def test_out_keeps_a_copy_if_nobody_knows_what_the_program_read():
     assert (Path("history.csv").read_text(), file.backup.read_text()) == ("new", "old")
 
 
-def test_a_removed_file_is_told_and_kept():
-    record, _ = saved_here("import os; os.rename(name, 'b.csv')", files=["history.csv"])
+def test_a_removed_file_is_told_and_kept_if_the_job_has_no_tree():
+    record, _ = saved_here("import os; os.rename(name, 'b.csv')", files=["history.csv"], has_tree=False)
     assert ["removed or renamed history.csv" in line for line in record.notes()] == [True]
 
 

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shlex
 import shutil
 import subprocess
@@ -15,6 +16,8 @@ from tests.support.programs.native import native_visible
 from tests.support.programs.scripts import write
 from tests.support.terminal import cli_for
 
+from quorate.api.error_codes import exit_code
+from quorate.errors import JobFailed, RunTimeout
 from quorate.node.deployment.configs import Switches
 
 pytestmark = pytest.mark.slow
@@ -100,7 +103,7 @@ def test_a_job_sees_and_leaves_the_tree_of_the_plain_program(typed, options, com
     done = typed(f"run {options}")
     assert done.out == printed
     assert describe(".") == tree
-    assert "note" not in done.err
+    assert not re.search("left out|permissions|as a copy|removed or renamed", done.err)
     typed("undo")
     assert [Path(path).read_text() for path in ("in/old/a", "in/draft.txt", "in/v1.csv")] == ["a", "draft", "1"]
 
@@ -122,6 +125,12 @@ def test_what_cannot_return_fails_the_command_after_the_rest_is_saved(typed, com
     files = json.loads(typed("result --json", is_refused=True).out)["files"]
     assert [(file["path"], file["how"]) for file in files] == [("rest", "same"), (name, "lost")]
     typed(f"run --allow lost-files {line}")
+
+
+def test_a_file_is_not_deleted_for_its_namesake_from_elsewhere(typed):
+    shutil.copytree("in", "../backup/in", symlinks=True)
+    typed("run --container ../tool.tar --dir ../backup/in -- rm in/draft.txt")
+    assert Path("in/draft.txt").exists()
 
 
 def test_a_pattern_of_the_vote_can_name_a_link_or_an_empty_directory(typed):
@@ -147,8 +156,14 @@ def test_the_bundle_of_a_receipt_reruns_with_the_tree(typed):
     typed("rerun ../job.zip")
 
 
-@pytest.mark.parametrize("limit", ["--runtime native --run-seconds 1", "--runtime python-small --fuel 2e9"])
-def test_a_local_run_at_its_limit_keeps_its_checkpoint_apart(typed, limit):
-    write({"job.py": "with open('state', 'w') as file: file.write('new')\nwhile True: pass", "state": "old"})
-    typed(f"run --here {limit} job.py", is_refused=True)
+@pytest.mark.parametrize(
+    ("limit", "wait", "error"),
+    [
+        ("--runtime native --run-seconds 5", "__import__('signal').pause()", RunTimeout),
+        ("--runtime python-small --fuel 2e9", "pass", JobFailed),
+    ],
+)
+def test_a_local_run_at_its_limit_keeps_its_checkpoint_apart(typed, limit, wait, error):
+    write({"job.py": f"with open('state', 'w') as file: file.write('new')\nwhile True: {wait}", "state": "old"})
+    assert typed(f"run --here {limit} job.py", is_refused=True).code == exit_code(error(""))
     assert [path.read_text() for path in (Path("state"), *Path().glob("unfinished-*/state"))] == ["old", "new"]

@@ -8,7 +8,9 @@ import pytest
 from quorate.client.results.array_elements import Element
 from quorate.client.results.result_files import OwnRules, describe_unreplaced, save_files
 from quorate.client.results.tree_entries import list_entries
+from quorate.client.submission.spot_checks import difference_of
 from quorate.errors import InvalidField, MalformedBytes
+from quorate.execute.runtimes.published import published
 from quorate.files.result_trees import ResultTree
 from quorate.files.undo import restore_last_files
 
@@ -93,3 +95,24 @@ def test_only_an_unchanged_input_is_deleted_and_undo_restores_it():
     assert sorted(os.listdir()) == [".env", "patients.csv", "private"]
     restore_last_files()
     assert Path("sent.csv").read_text() == "mine"
+
+
+@pytest.mark.parametrize("cause", ["link", "size", "withheld"])
+def test_a_deletion_that_could_lose_data_fails_instead(cause, monkeypatch):
+    path = "shared/sent.csv" if cause == "link" else "sent.csv"
+    Path("shared").symlink_to("private")
+    if cause == "size":
+        monkeypatch.setattr("quorate.client.results.result_files.UNDO_BYTES_MAX", 3)
+    _, error = save({".done/sent.csv": b"mine"} if cause == "withheld" else {}, deleted=(path,))
+    assert f"{path} was not deleted" in error.message
+    assert Path(path).read_text() == "mine"
+
+
+def test_a_spot_check_compares_the_tree_but_not_the_files_of_its_own_unfinished_run():
+    def run(status, files, **tree):
+        return [Element(0, status, 0, b"", files, ResultTree(**tree).encode_entry())]
+
+    program = published()[0].program
+    assert difference_of(program, run("success", {}, deleted=("sent.csv",)), run("success", {}))
+    assert difference_of(program, run("success", {"a": b"lie"}, is_unfinished=True), run("success", {"a": b""}))
+    assert not difference_of(program, run("out_of_fuel", {}), run("out_of_fuel", {"a": b""}, is_unfinished=True))

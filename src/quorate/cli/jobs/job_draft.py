@@ -218,6 +218,7 @@ def request_of(options: JobOptions, words: Sequence[str], purpose: Purpose = "jo
         repeatable=options.repeatable or (options.proof == CONFIRM and bool(options.container)),
         vote_on=options.vote_on,
         kept_folders=options.keep_dir,
+        has_tree=purpose != "bundle" and options.checkpoint_exit_code is None,
         one_in=options.one_in,
         allow=options.allow,
         takes_variables=purpose == "job" and not readers,

@@ -131,7 +131,7 @@ async def _show_live(client: Client, view: JobView, log: LiveLog, output: Output
             render.say_json_line(_as_data(view, seen))
 
 
-async def _print_agreed(client: Client, view: JobView, log: LiveLog, output: OutputOptions) -> errors.JobFailed | None:
+async def _print_agreed(client: Client, view: JobView, log: LiveLog, output: OutputOptions) -> errors.JobError | None:
     """Print the agreed output and log, except what was shown live. Return the program's error if it failed."""
     from quorate.cli.jobs.result_output import stdout_of
     from quorate.client.formatting.run_endings import find_run_error

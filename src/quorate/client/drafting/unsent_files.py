@@ -69,11 +69,13 @@ def origin_of(request: RunRequest, workspace: Workspace, steps: Sequence[JobStep
     is_apart = not beside.is_relative_to(Path.cwd()) and b"__file__" in own_code(script, own)
     asking = {file.path for file in own if "/" not in file.path and b"__file__" in file.content}.intersection(elsewhere)
     above = [folder for folder in Path.cwd().parents if any(os.path.isfile(folder / name) for name in asking)]
+    sent = (*(file.path for file in own), *GivenData(workspace.data, tuple(request.local_files)).paths)
     return Origin(
         folder=b"" if request.is_uploaded else os.getcwdb(),
-        sent=(*(file.path for file in own), *GivenData(workspace.data, tuple(request.local_files)).paths),
+        sent=sent,
         read_ns=read_ns,
         renamed=tuple(elsewhere),
+        foreign=tuple(path for path in sent if not _is_from_own_place(path, request)) if workspace.tree else None,
         script=script,
         arguments=format_arguments(request.arguments),
         script_folder=os.fsencode(beside) if is_apart else b"",
@@ -87,6 +89,11 @@ def origin_of(request: RunRequest, workspace: Workspace, steps: Sequence[JobStep
         unsent_variables=tuple(list_unsent_variables(request)) if steps else (),
         seen_modules=tuple(sorted(seen - set(request.modules))),
     )
+
+
+def _is_from_own_place(path: str, request: RunRequest) -> bool:
+    source = request.sources.get(path)
+    return source is not None and os.path.abspath(source) == os.path.abspath(name_of(path))
 
 
 def _find_sites(request: RunRequest, step: JobStep) -> list[Path]:

@@ -10,6 +10,7 @@ from quorate import errors
 from quorate.client.formatting.units import printable, short, size
 from quorate.client.results.remarks import find_last_error_line, split_off_remarks
 from quorate.files.file_formatting import some
+from quorate.files.result_trees import read_result_tree
 from quorate.model.job_parts.media_types import is_of_media
 from quorate.model.program import CONTAINER_KINDS, NATIVE
 from quorate.model.runs.output import INCOMPLETE_REMARK, LIMIT_REMARK
@@ -140,7 +141,7 @@ def program_error(
     return with_price(errors.JobFailed(f"the program {message}", field="job", fix=fix), view)
 
 
-def add_last_error_line(error: errors.JobFailed, log: bytes, origin: Origin | None) -> None:
+def add_last_error_line(error: errors.JobError, log: bytes, origin: Origin | None) -> None:
     """Quote the program's last line in its error, unless the error has already taken a reason from the log."""
     reason, _ = _from_log("", log, origin is not None and origin.is_native)
     if not reason and (line := find_last_error_line(log)):
@@ -279,7 +280,7 @@ def _no_match_error(run: Element) -> errors.JobFailed:
 
 def find_run_error(
     view: RunTerms, caps: JobLimits, parts: tuple[Element, ...], log: bytes, origin: Origin | None
-) -> errors.JobFailed | None:
+) -> errors.JobError | None:
     bad = [part for part in parts if not part.ok]
     if not bad:
         if all(is_of_media(part.written, view.output_media) for part in parts):
@@ -290,6 +291,9 @@ def find_run_error(
     is_native = origin is not None and origin.is_native
     if first.unmatched:
         return with_price(_no_match_error(first), view)
+    if len(parts) == 1 and log.endswith(LIMIT_REMARK % b"time") and read_result_tree(first.record).is_unfinished:
+        limit = f"{view.run_ms_max / 1000:g} s"
+        return errors.RunTimeout("the program ran out of time", field="here", limit=limit, fix=more_time(view))
     if len(parts) == 1:
         return program_error(view, caps, first.status, first.exit_code, log, is_native=is_native)
     assert first.error is not None

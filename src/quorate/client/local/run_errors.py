@@ -9,7 +9,7 @@ from quorate.client.draft import Draft
 from quorate.client.formatting.run_endings import find_run_error
 from quorate.client.local.machine_limits import find_engine_caps, find_machine_caps
 from quorate.client.results.array_elements import Element
-from quorate.errors import JobFailed
+from quorate.errors import JobError
 from quorate.model.network import LIMITS_MAX
 from quorate.model.runs.trap import RunStatus
 
@@ -26,7 +26,7 @@ class _Terms(NamedTuple):
     job: str = ""
 
 
-def error_of(draft: Draft, parts: tuple[Element, ...], log: bytes, out: Path | None = None) -> JobFailed | None:
+def error_of(draft: Draft, parts: tuple[Element, ...], log: bytes, out: Path | None = None) -> JobError | None:
     """Return the error of a run on this machine, with advice that stays within what the machine has."""
     limits = draft.limits
     terms = _Terms(

@@ -81,6 +81,8 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
     """The modules that the steps always import. Set if the job copies a whole environment, which may lack them."""
     allows_no_network: bool = False
     """Whether the result counts even if the script has tried to reach the network."""
+    foreign: tuple[str, ...] | None = None
+    """For a job with a tree: the files in `sent` that may not be those of the same names in `folder`."""
     allows_lost_files: bool = False
     """Whether the result counts even if the run has left something that it cannot contain."""
     unsent_variables: tuple[str, ...] = ()

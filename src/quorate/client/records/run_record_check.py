@@ -34,7 +34,7 @@ from quorate.errors import BadScript, Fix, Options, UnsentFiles
 from quorate.files.disk_names import DiskNames
 from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import JobFolders, name_of
-from quorate.files.operating_system import IS_WINDOWS, is_link, is_remote_path, normal_path, relative_path, with_slashes
+from quorate.files.operating_system import IS_WINDOWS, is_remote_path, normal_path, relative_path, with_slashes
 from quorate.files.result_trees import read_result_tree
 from quorate.files.user_notes import ReaderNote, note_unsent_variables
 from quorate.model.demands import NO_NETWORK, UNSENT_VARIABLES
@@ -303,7 +303,7 @@ class RunRecord:
         job = self._origin.job if self._origin else JobFolders()
         lost = self._sent - self._made  # tools such as Snakemake delete a result before rewriting it
         if lost and len(self._parts) == 1 and self._parts[0].ok:
-            lost.difference_update(read_result_tree(self._parts[0].record).deleted)
+            lost -= self._list_sent_from_here().intersection(read_result_tree(self._parts[0].record).deleted)
         if removed := [path for path in map(_relative, self._of("removed")) if job.path_of(path) in lost]:
             lines.append(
                 f"the script removed or renamed {some(removed)}, in the job only; on this machine that is not done"
@@ -439,15 +439,19 @@ class RunRecord:
         def may_replace_here(path: str, place: Path) -> bool:
             from quorate.scripts.steps.named_files import is_code  # slow import
 
-            # The plain program would change the target of a link, which a result must not do.
-            return not (self.is_executed_notebook(path) or is_link(place)) and (is_local or not is_code(place))
+            return not self.is_executed_notebook(path) and (is_local or not is_code(place))
 
-        origin = self._origin
-        is_here = origin and origin.folder and self._folder == os.getcwd()
-        sent = {*map(name_of, self._sent.difference(origin.renamed))} if origin and is_here else set()
+        sent = {*map(name_of, self._list_sent_from_here())}
         return OwnRules(
             may_replace_here=may_replace_here, is_local=is_local, keeps_modes=True, is_sent=sent.__contains__
         )
+
+    def _list_sent_from_here(self) -> set[str]:
+        """Return the inputs of a job with a tree that are the user's files of the same names in this directory."""
+        origin = self._origin
+        if origin is None or origin.foreign is None or origin.folder != os.getcwdb():
+            return set()
+        return self._sent.difference(origin.foreign)
 
     def list_unaccepted_losses(self) -> list[str]:
         """Return what the runs have left and their results cannot contain, unless the user has accepted that."""

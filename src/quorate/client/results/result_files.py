@@ -38,6 +38,7 @@ from quorate.files.input_trees import find_destination
 from quorate.files.job_paths import name_of
 from quorate.files.operating_system import IS_WINDOWS, is_link
 from quorate.files.replacement import open_replacement
+from quorate.files.undo import BYTES_MAX as UNDO_BYTES_MAX
 from quorate.files.undo import keep_file, plan_backups
 from quorate.model.runs.workspace import FILES_MAX, require_paths
 
@@ -69,6 +70,7 @@ class SavedFile(NamedTuple):
     In `how`, `beside` means saved under another name, because a different file has this name. `withheld` means not
     saved, because tools might run the file, or because it `is_link` to other files of the user. `equivalent` means not
     saved, because the user's file differs only in metadata or last digits. `lost` means that no result can contain it.
+    `undeleted` means that the program deleted the file, but that doing so here could lose data.
 
     `backup` is where the old file is kept for `quorate undo`. `is_guarded` means that the user's file would be kept
     even with `--out`, or that a later step could miss a withheld file. `difference` describes how a project's result
@@ -79,7 +81,7 @@ class SavedFile(NamedTuple):
 
     path: str
     place: Path
-    how: Literal["new", "same", "replaced", "beside", "withheld", "equivalent", "deleted", "lost"]
+    how: Literal["new", "same", "replaced", "beside", "withheld", "equivalent", "deleted", "undeleted", "lost"]
     backup: Path | None = None
     is_guarded: bool = False
     difference: str = ""
@@ -187,7 +189,7 @@ def describe_unreplaced(saved: Sequence[SavedFile], again: str) -> InvalidField 
         fix = f"{again} to save all files; read them there, and copy them over"
         return InvalidField(printable(message), field="out", fix=fix)
     if not (kept := [file for file in saved if file.how == "beside" and not (file.is_folded or file.is_copy)]):
-        return None
+        return _describe_undeleted([file.path for file in saved if file.how == "undeleted"])
     if all(file.is_guarded for file in kept):
         cause = "which has changed since the job began, or which the job did not have"
     else:
@@ -195,6 +197,14 @@ def describe_unreplaced(saved: Sequence[SavedFile], again: str) -> InvalidField 
     paths = some([file.path for file in kept])
     message = f"the result is in {some([str(file.place) for file in kept])}, and did not replace {paths}, {cause}"
     return InvalidField(printable(message), field="out", fix="compare them, and give the right one that name")
+
+
+def _describe_undeleted(paths: Sequence[str]) -> InvalidField | None:
+    if not paths:
+        return None
+    cause = "it lies behind a link, is too large for quorate undo, or may have moved to a file that was not saved"
+    message = f"the result is saved, but {some(paths)} was not deleted as in the job, because {cause}"
+    return InvalidField(printable(message), field="out", fix="delete it yourself if you no longer need it")
 
 
 def describe_folded(saved: Iterable[SavedFile]) -> str:
@@ -267,6 +277,8 @@ class _SavePlanner:
             require_folders(self._root, Path(self._names.fit(path)), rules.allow_link)
         self._separated = self._names.separate(allowed)
         self._replaced: set[str] = set()
+        self._is_incomplete = False
+        self._deleted_bytes = 0
         self.users_files: dict[Path, bytes] = {}
         """The files to replace, except earlier results of the same project, each with the SHA-256 of its successor."""
         self.existing_folders: set[Path] = set()
@@ -277,15 +289,14 @@ class _SavePlanner:
     def _may_run(self, path: str) -> bool:
         """Return whether the user's tools could run this entry, or something below it, without being asked."""
         entry, name = self._files[path], self._names.fit(path)
-        if isinstance(entry, Link) or (isinstance(entry, WithMode) and entry.is_executable):
+        may_be_command = isinstance(entry, Link) or (isinstance(entry, WithMode) and entry.is_executable)
+        if may_be_command and not self._rules.is_local:
             place = self._root / name
-            if not self._rules.is_local and not self._command_folders.isdisjoint(
-                (place.parent.resolve(), place.resolve())
-            ):
+            if self._command_folders & {place.parent.resolve(), place.resolve()}:
                 return True
-        return self._is_auto_run(f"{name}/" if isinstance(entry, Folder) else name) or (
-            isinstance(entry, Link) and self._is_auto_run(f"{name}/")
-        )
+        if isinstance(entry, Link | Folder) and self._is_auto_run(f"{name}/"):
+            return True
+        return not isinstance(entry, Folder) and self._is_auto_run(name)
 
     @cached_property
     def _command_folders(self) -> set[Path]:
@@ -323,12 +334,13 @@ class _SavePlanner:
         return self._names.find_rules(path).ignores_case
 
     def plan_all(self, rights: Mapping[str, Callable[[Path], MayReplace]]) -> list[SavedFile]:
-        """Plan the entries at these paths. Links come last, because they may lead to the files that others replace."""
+        """Plan the entries at these paths. Links and then deletions come last, because they depend on the others."""
         planned = []
-        for path in sorted(rights, key=lambda path: isinstance(self._files[path], Link)):
+        for path in sorted(rights, key=lambda path: {Link: 1, Deleted: 2}.get(type(self._files[path]), 0)):
             if file := self._plan(path, rights[path]):
                 planned.append(file)
                 self._replaced.update([path] if file.how == "replaced" else [])
+                self._is_incomplete |= file.how == "withheld"
         return planned
 
     def _plan(self, path: str, right: Callable[[Path], MayReplace]) -> SavedFile | None:
@@ -342,7 +354,8 @@ class _SavePlanner:
         if path not in self._separated:
             is_of_tools = _OF_TOOLS.search(f"{path}/" if isinstance(entry, Folder) else path)
             is_missed = not is_of_tools and not _has_content(place, entry)
-            return SavedFile(path, place, "withheld", is_guarded=is_missed)
+            is_worth_naming = is_missed or not isinstance(entry, Folder)
+            return SavedFile(path, place, "withheld", is_guarded=is_missed) if is_worth_naming else None
         if isinstance(entry, Link) and not _has_content(place, entry) and self._leads_astray(path, entry):
             return SavedFile(path, place, "withheld", is_guarded=True, is_link=True)
         if isinstance(entry, Folder) and place.is_dir():
@@ -365,7 +378,9 @@ class _SavePlanner:
             return SavedFile(path, self._find_free_place(path), "beside", is_folded=True)
         is_relinked = isinstance(entry, Link) and place.is_symlink()
         given = "no" if (place.is_dir() and not is_relinked) or isinstance(entry, Folder) else right(place)
-        is_replaced_here = given == "yes" and (is_relinked or self._rules.may_replace_here(path, place))
+        # For a file, the plain program would change the target of the user's link, which a result must not do.
+        is_replaceable = given == "yes" and (is_relinked or not is_link(place))
+        is_replaced_here = is_replaceable and self._rules.may_replace_here(path, place)
         if is_replaced_here or (given != "no" and self._out is not None):
             self.users_files[place] = hash_entry(entry)
             if given == "unknown":
@@ -383,11 +398,16 @@ class _SavePlanner:
         """A file stays if the user has changed it since, or if the job had another file under its name."""
         if not (self._rules.is_sent(path) and os.path.lexists(place) and right(place) == "yes"):
             return None
+        if place.is_dir() and not is_link(place) and os.listdir(place):
+            return None
+        self._deleted_bytes += place.lstat().st_size
+        # The job had a copy in place of the link, so the plain program may have removed only the link.
+        is_behind_link = any(is_link(self._root / parent) for parent in Path(path).parents[:-1])
+        if is_behind_link or self._is_incomplete or self._deleted_bytes > UNDO_BYTES_MAX:
+            return SavedFile(path, place, "undeleted")
         if is_link(place) or not place.is_dir():
             self.users_files[place] = b""
             self.doubted_files.add(place)
-        elif os.listdir(place):
-            return None
         return SavedFile(path, place, "deleted")
 
     def _find_free_place(self, path: str) -> Path:

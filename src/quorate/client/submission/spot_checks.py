@@ -10,6 +10,7 @@ confirm the result only by computing it.
 from __future__ import annotations
 
 import contextlib
+import os
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import NamedTuple, Protocol
@@ -31,6 +32,8 @@ from quorate.crypto.digests import blob_digest, body_digest, digest
 from quorate.crypto.signing import Identity
 from quorate.errors import BadCommitment, JobError, JobFailed, QuorateError, WrongResult
 from quorate.execute.kinds import kind_of
+from quorate.files.recorded_texts import list_recorded_texts
+from quorate.files.result_trees import RECORD_KIND, read_result_tree
 from quorate.market.placement import beyond_class, find_local_obstacle
 from quorate.model.demands import OPERATORS_MAX, RAY
 from quorate.model.job import Job
@@ -293,8 +296,15 @@ def _exclude(draft: Draft, *operators: str) -> Draft:
 
 
 def difference_of(program: Program, given: Sequence[Element], known: Sequence[Element]) -> str:
-    pairs = zip(map(_outcome, given), map(_outcome, known), strict=True)
+    pairs = ((_outcome(one), _outcome(_as_from_provider(own, one))) for one, own in zip(given, known, strict=True))
     return next(filter(None, (kind_of(program).difference(program, *pair) for pair in pairs)), "")
+
+
+def _as_from_provider(known: Element, given: Element) -> Element:
+    """Drop what only a run on its owner's machine keeps at a limit: the files, and in a sandbox the printed output."""
+    if not read_result_tree(known.record).is_unfinished:
+        return known
+    return replace(known, written=given.written and known.written, files={}, record=b"")
 
 
 def _outcome(run: Element) -> ElementOutcome:
@@ -304,7 +314,8 @@ def _outcome(run: Element) -> ElementOutcome:
         for path, content in sorted(list_contents(run.files).items())
     )
     removed = tuple(RunFile(f"{path}/", b"") for path in run.removed)  # no file can have such a path
-    return ElementOutcome(run.status, run.exit_code, run.written, files + removed)
+    tree = tuple(RunFile("", os.fsencode(text)) for text in list_recorded_texts(run.record, RECORD_KIND))
+    return ElementOutcome(run.status, run.exit_code, run.written, files + removed + tree)
 
 
 def _mark_wrong(view: JobView, result: Result, why: str) -> Result:

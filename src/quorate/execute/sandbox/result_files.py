@@ -69,7 +69,7 @@ def collect_files(
     left_out = [path for path in left_out if path not in passing]
     tree = ResultTree()
     if command.tree and is_stopped:
-        tree = ResultTree(is_unfinished=bool(sources))
+        tree = ResultTree(is_unfinished=True)
     elif command.tree:
         tree, left_out = _describe_tree(command, entries, sources, left_out, strays)
     sizes = {path: source.lstat().st_size for path, source in sources.items()}

@@ -195,13 +195,13 @@ class Purchase:
             return await self._client.status(job)
 
 
-def name_memory_need(error: errors.JobFailed, plan: Plan, given_bytes: int) -> None:
+def name_memory_need(error: errors.JobError, plan: Plan, given_bytes: int) -> None:
     """Suggest the memory that the model needs. The generic advice is to double the limit, and each try costs money."""
     if given_bytes < (needed_bytes := plan.model.call_memory_bytes):
         error.fix = f"pass --memory-mib {-(-needed_bytes // MIB)}, the usual memory for a call of {plan.model.name}"
 
 
-def in_terms_of_whole(error: errors.JobFailed, plan: Plan, piece: Piece) -> errors.JobFailed:
+def in_terms_of_whole(error: errors.JobError, plan: Plan, piece: Piece) -> errors.JobFailed:
     """Return the error with its line numbers counted from the start of the whole input instead of the piece."""
     message = re.sub(r"\b(line|text) (\d+)", lambda at: f"{at[1]} {int(at[2]) + piece.texts_before}", error.message)
     return errors.JobFailed(message, field=error.field, fix=error.fix)
