@@ -56,6 +56,8 @@ class Guest(NamedTuple):
     bills_crashes_by_use: bool = False
     is_single_run: bool = False
     """Whether the job's proof method compares the result with that of no other run."""
+    is_own: bool = False
+    """Whether the requester's own machine runs the job, in place of providers."""
 
     @property
     def run_input(self) -> RunInput:
@@ -259,7 +261,7 @@ class ProgramKind:
         self.require_vote_scope(core)  # do not rely on the requester's node to have checked
         self.require_segment_support(core)
         program, *dependencies = guest.modules
-        keeps_unfinished = guest.workspace.tree and core.proof.method == "own"
+        keeps_unfinished = guest.workspace.tree and guest.is_own
         task = Task(
             id=key,
             module=program.code,

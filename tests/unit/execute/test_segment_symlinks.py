@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from tests.unit.model.test_segments import data_set, ended, given_with
 
 from quorate.errors import InvalidField
-from quorate.execute.segment_symlinks import select_symlinks
+from quorate.execute.trees.segment_symlinks import select_symlinks
 from quorate.model.runs.segments import next_input
 from quorate.model.runs.workspace import RunFile, Symlink
 from quorate.privacy.claims import build_output

@@ -7,11 +7,11 @@ import pytest
 
 from quorate.client.results.array_elements import Element
 from quorate.client.results.result_files import OwnRules, describe_unreplaced, save_files
-from quorate.client.results.tree_entries import list_entries
+from quorate.client.results.run_entries import list_entries
 from quorate.client.submission.spot_checks import difference_of
 from quorate.errors import InvalidField, MalformedBytes
 from quorate.execute.runtimes.published import published
-from quorate.files.result_trees import ResultTree
+from quorate.execute.trees.result_trees import ResultTree
 from quorate.files.undo import restore_last_files
 
 

@@ -3,8 +3,14 @@
 import pytest
 
 from quorate.errors import MalformedBytes
-from quorate.files.input_trees import arrange_inputs, find_destination
-from quorate.files.result_trees import EntriesLeft, ResultTree, describe_result_tree, list_left_out, read_result_tree
+from quorate.execute.trees.input_trees import arrange_inputs, find_destination
+from quorate.execute.trees.result_trees import (
+    EntriesLeft,
+    ResultTree,
+    describe_result_tree,
+    list_left_out,
+    read_result_tree,
+)
 from quorate.model.runs.workspace import InputTree, RunFile, Symlink
 
 NOTHING = InputTree((), (), ())
@@ -67,12 +73,12 @@ def test_a_result_has_only_what_the_program_changed():
     given = InputTree(("old.sh", "same.sh"), ("was-empty",), (Symlink("kept", "a"), Symlink("moved", "a")))
     left = EntriesLeft(
         modes={"new.sh": True, "old.sh": False, "table": False},
-        targets={"kept": "a", "moved": "b", "d/whole": "/work/a", "system": "/usr/bin/env"},
+        targets={"kept": "a", "moved": "b", "d/whole": "/job/a", "system": "/usr/bin/env"},
         folders=["was-empty", "none", ".packages"],
         missing=["gone", ".packages/start.py", ".snakemake/log"],
         others=["pipe\udcff"],
     )
-    tree = describe_result_tree(given, [], left, folder="/work")
+    tree = describe_result_tree(given, [], left, folder="/job")
     links = {"d/whole": "../a", "moved": "b"}
     assert tree == ResultTree(("new.sh",), ("old.sh",), ("none",), links, ("gone",), ("pipe\\udcff", "system"))
     assert list_left_out(given, left, tree) == ["system"]

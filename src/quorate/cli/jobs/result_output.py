@@ -34,7 +34,7 @@ from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.large_files import FileContent, LargeContent, NodeSource, list_contents
 from quorate.client.results.remarks import describe_job_remarks, list_cures
 from quorate.client.results.result_files import SavedFile, describe_unreplaced, save_files
-from quorate.client.results.tree_entries import list_entries
+from quorate.client.results.run_entries import list_entries
 from quorate.client.results.unchecked_saving import SavedUnchecked, keep_unchecked
 from quorate.client.user_text.user_warnings import build_refutation_field
 from quorate.model.contracts.contract_call import CALL_OUTCOME

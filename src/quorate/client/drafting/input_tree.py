@@ -7,7 +7,7 @@ import stat
 from collections.abc import Collection, Iterable, Mapping
 from pathlib import Path
 
-from quorate.files.input_trees import arrange_inputs, list_with_parents
+from quorate.execute.trees.input_trees import arrange_inputs, list_with_parents
 from quorate.files.job_paths import name_of
 from quorate.files.operating_system import IS_WINDOWS
 from quorate.model.runs.segments import list_folders_above

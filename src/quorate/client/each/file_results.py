@@ -17,7 +17,8 @@ from quorate.client.functions.map_journal import Journal
 from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import list_contents, measure_content
 from quorate.client.results.result_files import SavedFile, save_files
-from quorate.client.results.tree_entries import Entry, hash_entry, list_entries
+from quorate.client.results.run_entries import list_entries
+from quorate.client.results.tree_entries import Entry, hash_entry
 from quorate.client.results.unchecked import Unchecked
 from quorate.client.results.unchecked_saving import keep_unchecked
 from quorate.crypto.digests import blob_digest

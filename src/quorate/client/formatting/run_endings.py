@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Protocol, TypeVar
 from quorate import errors
 from quorate.client.formatting.units import printable, short, size
 from quorate.client.results.remarks import find_last_error_line, split_off_remarks
+from quorate.execute.trees.result_trees import read_result_tree
 from quorate.files.file_formatting import some
-from quorate.files.result_trees import read_result_tree
 from quorate.model.job_parts.media_types import is_of_media
 from quorate.model.program import CONTAINER_KINDS, NATIVE
 from quorate.model.runs.output import INCOMPLETE_REMARK, LIMIT_REMARK

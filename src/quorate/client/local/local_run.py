@@ -266,7 +266,8 @@ def _admit(draft: Draft) -> tuple[JobCore, Guest]:
     kind_of(draft.program).admit(core)
     draft.note_choice()
     guest = guest_of(core, draft.input, tuple(Module(*module) for module in draft.modules.items()), {})
-    return core, guest._replace(is_single_run=method_of(core.proof).is_single_run)
+    method = method_of(core.proof)
+    return core, guest._replace(is_single_run=method.is_single_run, is_own=not method.is_bought)
 
 
 def build_task(draft: Draft) -> Task:

@@ -24,18 +24,18 @@ from quorate.client.records.network_attempts import describe_attempts, list_atte
 from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import FileContent, LargeContent, list_contents
 from quorate.client.results.result_files import MayReplace, OwnRules
-from quorate.client.results.tree_entries import list_lost
+from quorate.client.results.run_entries import list_lost
 from quorate.environments.conda.r_description import OPTIONAL_MARK
 from quorate.environments.conda.system_packages import COMPILER_PROGRAMS, PACKAGE_OF_PROGRAM
 from quorate.environments.projects.known_packages import LESS_USED, PACKAGE_OF
 from quorate.environments.projects.local_pythons import Environment
 from quorate.environments.projects.project import normalised
 from quorate.errors import BadScript, Fix, Options, UnsentFiles
+from quorate.execute.trees.result_trees import read_result_tree
 from quorate.files.disk_names import DiskNames
 from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import JobFolders, name_of
 from quorate.files.operating_system import IS_WINDOWS, is_remote_path, normal_path, relative_path, with_slashes
-from quorate.files.result_trees import read_result_tree
 from quorate.files.user_notes import ReaderNote, note_unsent_variables
 from quorate.model.demands import NO_NETWORK, UNSENT_VARIABLES
 from quorate.model.runs.workspace import FILES_MAX

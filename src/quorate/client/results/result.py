@@ -211,7 +211,8 @@ class Result:
             InvalidField: The program left something that a result cannot contain. The rest has been saved.
         """
         from quorate.client.results.result_files import save_files
-        from quorate.client.results.tree_entries import Folder, describe_lost, list_entries, list_lost
+        from quorate.client.results.run_entries import list_entries, list_lost
+        from quorate.client.results.tree_entries import Folder, describe_lost
 
         require_local(folder, "folder")
         self._output()

@@ -31,10 +31,10 @@ from quorate.client.results.partial_downloads import download_file, measure_part
 from quorate.client.results.tree_entries import Deleted, Entry, Folder, Link, WithMode, describe_lost, hash_entry
 from quorate.client.results.tree_writing import complete_tree, set_executable
 from quorate.errors import DISK_FULL_CODES, DiskFull, InvalidField
+from quorate.execute.trees.input_trees import find_destination
 from quorate.files.disk_names import LOOSEST, DiskNames, is_odd_on_windows, list_numbered
 from quorate.files.file_formatting import printable, some
 from quorate.files.free_space import find_nearest_folder, measure_free_bytes
-from quorate.files.input_trees import find_destination
 from quorate.files.job_paths import name_of
 from quorate.files.operating_system import IS_WINDOWS, is_link
 from quorate.files.replacement import open_replacement

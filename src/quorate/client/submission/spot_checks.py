@@ -32,8 +32,8 @@ from quorate.crypto.digests import blob_digest, body_digest, digest
 from quorate.crypto.signing import Identity
 from quorate.errors import BadCommitment, JobError, JobFailed, QuorateError, WrongResult
 from quorate.execute.kinds import kind_of
+from quorate.execute.trees.result_trees import RECORD_KIND, read_result_tree
 from quorate.files.recorded_texts import list_recorded_texts
-from quorate.files.result_trees import RECORD_KIND, read_result_tree
 from quorate.market.placement import beyond_class, find_local_obstacle
 from quorate.model.demands import OPERATORS_MAX, RAY
 from quorate.model.job import Job

@@ -28,8 +28,8 @@ from quorate.execute.native.local_files import (
 from quorate.execute.packages.cache import SPARE_BYTES, locked
 from quorate.execute.packages.tree_cache import deleted_meanwhile
 from quorate.execute.sandbox.command import LARGE_INPUT_DATE_S
+from quorate.execute.trees.input_trees import find_tree
 from quorate.execute.worker_jail import NOBODY
-from quorate.files.input_trees import find_tree
 from quorate.files.job_paths import locate_kept
 from quorate.files.shared_folders import is_of_other_machine, mark_of_machine
 from quorate.model.job_parts.dataset import BLOCK_BYTES, HIDDEN_PATH, DataSet

@@ -16,7 +16,7 @@ from quorate.execute.core_limit import NO_CORE_LIMIT
 from quorate.execute.engine import Engine, Execution, Glimpse, Task
 from quorate.execute.sandbox.command import NO_HANDLES, JailCommand, JailHandles
 from quorate.execute.sandbox.supervisors import JailSupervisors
-from quorate.files.input_trees import arrange_inputs, find_tree
+from quorate.execute.trees.input_trees import arrange_inputs, find_tree
 from quorate.model.runs.trap import RunStatus
 from quorate.model.runs.workspace import files_bytes
 

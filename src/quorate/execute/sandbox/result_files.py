@@ -13,9 +13,9 @@ from typing import NamedTuple, TypeAlias
 from quorate.execute.sandbox import scratch
 from quorate.execute.sandbox.command import LARGE_INPUT_DATE_S, JailCommand
 from quorate.execute.sandbox.result_scan import store_large_files
-from quorate.execute.segment_symlinks import select_symlinks
+from quorate.execute.trees.result_trees import EntriesLeft, ResultTree, describe_result_tree, list_left_out
+from quorate.execute.trees.segment_symlinks import select_symlinks
 from quorate.files.job_paths import OUTSIDE, name_kept, name_of
-from quorate.files.result_trees import EntriesLeft, ResultTree, describe_result_tree, list_left_out
 from quorate.guest.starter import RECORD
 from quorate.model.runs.large_files import INLINE_TOTAL_BYTES_MAX, LARGE_RESULTS_FILE, select_large_paths
 from quorate.model.runs.segments import list_folders_above

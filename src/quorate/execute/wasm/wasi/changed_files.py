@@ -12,12 +12,12 @@ from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from quorate.execute.engine import Task
-from quorate.execute.segment_symlinks import select_symlinks
+from quorate.execute.trees.input_trees import list_with_parents
+from quorate.execute.trees.result_trees import EntriesLeft, ResultTree, describe_result_tree, list_left_out
+from quorate.execute.trees.segment_symlinks import select_symlinks
 from quorate.execute.wasm.wasi.inodes import FileInode, FolderInode, Inode, LinkInode
 from quorate.execute.wasm.wasi.meter import GuestStopped
 from quorate.execute.wasm.wasi.tree import STARTER_PATH, FileTree
-from quorate.files.input_trees import list_with_parents
-from quorate.files.result_trees import EntriesLeft, ResultTree, describe_result_tree, list_left_out
 from quorate.guest.starter import RECORD
 from quorate.model.runs.trap import RunStatus
 from quorate.model.runs.workspace import FILES_MAX, PATH_BYTES_MAX, RunFile, Symlink, files_bytes, path_problem

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 
 from quorate.execute.engine import FUEL_MAX, RunEnd, Task
+from quorate.execute.trees.result_trees import ResultTree
 from quorate.execute.wasm.wasi.abi import CallRefused, Errno
 from quorate.execute.wasm.wasi.changed_files import (
     add_result_tree,
@@ -19,7 +20,6 @@ from quorate.execute.wasm.wasi.file_content import Mount
 from quorate.execute.wasm.wasi.meter import PIECE_BYTES, FuelMeter, FuelTank, GuestMemory, GuestStopped
 from quorate.execute.wasm.wasi.streams import GuestListener, GuestStreams
 from quorate.execute.wasm.wasi.tree import FileTree
-from quorate.files.result_trees import ResultTree
 from quorate.model.runs.segments import asks_for_next
 from quorate.model.runs.trap import FAILURES, RunStatus
 from quorate.model.runs.workspace import FILES_MAX, RunFile, Symlinks

@@ -11,12 +11,12 @@ from typing import NamedTuple, TypeVar
 
 from quorate.errors import InvalidField
 from quorate.execute.segment_dates import choose_dates, list_carried, list_with_folders
+from quorate.execute.trees.input_trees import ArrangedInputs, arrange_inputs, find_tree
 from quorate.execute.wasm.wasi.abi import CallRefused, Errno
 from quorate.execute.wasm.wasi.file_content import HeldContent, Mount
 from quorate.execute.wasm.wasi.inodes import FileInode, FolderInode, Inode, LinkInode, StreamInode
 from quorate.execute.wasm.wasi.meter import ENTRY_BYTES, ENTRY_FUEL, NAME_FUEL, FuelMeter
 from quorate.execute.wasm.wasi.streams import DEVICES, STREAM_RIGHTS
-from quorate.files.input_trees import ArrangedInputs, arrange_inputs, find_tree
 from quorate.model.runs.workspace import NAME_BYTES_MAX, PACKAGES, RESERVED_NAMES, RESUME_FILE, Workspace
 
 SYSTEM_FOLDERS = tuple(name.encode() for name in RESERVED_NAMES)

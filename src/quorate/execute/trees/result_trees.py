@@ -13,7 +13,7 @@ from typing import Annotated, NamedTuple
 import msgspec
 
 from quorate.errors import MalformedBytes
-from quorate.files.input_trees import find_destination, list_with_parents
+from quorate.execute.trees.input_trees import find_destination, list_with_parents
 from quorate.files.job_paths import name_of
 from quorate.files.recorded_texts import list_recorded_texts
 from quorate.model.runs.vote_patterns import VotePatterns
