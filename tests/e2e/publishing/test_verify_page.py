@@ -193,10 +193,14 @@ def test_the_starter_of_webassembly_is_rebuilt_to_the_same_bytes(in_node):
     assert in_node("digestInput", {"facts": BUILD["collect_facts"](), "recipe": recipe.decode()}) == sha256_of(expected)
 
 
-def test_the_seeds_of_later_steps_are_rebuilt_to_the_same_bytes(in_node):
-    """No specimen with later seeds has a receipt, which would commit to these bytes."""
-    later = bundle_specimens.setting(later_seeds=["2" * 64, "3" * 64])
-    recipe = bundle_specimens.forged(bundle_specimens.reported(files_of("signed"), number=4), edit=later)["recipe.json"]
+@pytest.mark.parametrize(
+    "edit",
+    [bundle_specimens.setting(later_seeds=["2" * 64, "3" * 64]), bundle_specimens.add_tree],
+    ids=["seeds", "tree"],
+)
+def test_the_fields_of_format_4_are_rebuilt_to_the_same_bytes(in_node, edit):
+    """No specimen with later seeds or a tree has a receipt, which would commit to these bytes."""
+    recipe = bundle_specimens.forged(bundle_specimens.reported(files_of("signed"), number=4), edit=edit)["recipe.json"]
     expected = codec.encode(build_input(decode_recipe(recipe), {}, b"", 1))
     assert in_node("digestInput", {"facts": BUILD["collect_facts"](), "recipe": recipe.decode()}) == sha256_of(expected)
 

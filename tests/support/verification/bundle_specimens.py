@@ -643,6 +643,10 @@ def cited_specimens():
     }
 
 
+def add_tree(recipe):
+    recipe["tree"] = {"executables": ["tool"], "folders": ["empty é"], "symlinks": [{"path": "new", "target": "old"}]}
+
+
 def seed_specimens():
     signed = files_of("signed")
     later, withheld = setting(later_seeds=["2" * 64]), setting(withholds_seeds=True)
@@ -653,6 +657,8 @@ def seed_specimens():
     bad = {
         "later seeds in format 3": (with_seeds(later, 3), "format 4"),
         "withheld seeds in format 3": (with_withheld_output(with_seeds(withheld, 3)), "format 4"),
+        "a tree in format 3": (with_seeds(add_tree, 3), "format 4"),
+        "voted with another tree": (forged(reported(files_of("voted"), number=4), edit=add_tree), "other inputs"),
         "only withheld seeds": (with_seeds(withheld), "but no file"),
         "too many seeds": (with_seeds(setting(later_seeds=["2" * 64] * 1065)), "later_seeds"),
         "voted with other later seeds": (forged(reported(files_of("voted"), number=4), edit=later), "other inputs"),
