@@ -273,7 +273,7 @@ def files_parts(saved: Sequence[SavedFile], again: str = "quorate result") -> li
         if files := [file for file in saved if file.how == how and not file.is_folded]:
             places = _some([str(file.place) for file in files])
             paths = _some([file.path for file in files])
-            use = "follow" if all(file.is_link for file in files) else "run"
+            use = "follow" if all(file.leads_astray for file in files) else "run"
             parts.append(form.format(files="files" if len(files) > 1 else "file", places=places, paths=paths, use=use))
     if folded := describe_folded(saved):
         parts.append(folded)

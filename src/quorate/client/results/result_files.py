@@ -68,7 +68,7 @@ class SavedFile(NamedTuple):
     """Where and how the result's file `path` was saved.
 
     In `how`, `beside` means saved under another name, because a different file has this name. `withheld` means not
-    saved, because tools might run the file, or because it `is_link` to other files of the user. `equivalent` means not
+    saved, because tools might run the file, or because it is a link that `leads_astray`. `equivalent` means not
     saved, because the user's file differs only in metadata or last digits. `lost` means that no result can contain it.
     `undeleted` means that the program deleted the file, but that doing so here could lose data.
 
@@ -87,7 +87,7 @@ class SavedFile(NamedTuple):
     difference: str = ""
     is_folded: bool = False
     is_copy: bool = False
-    is_link: bool = False
+    leads_astray: bool = False
 
 
 class OwnRules(NamedTuple):
@@ -181,7 +181,9 @@ def describe_unreplaced(saved: Sequence[SavedFile], again: str) -> InvalidField 
         return describe_lost(lost)
     if withheld := [file for file in saved if file.how == "withheld" and file.is_guarded]:
         cause = (
-            "it links to other files of yours" if all(file.is_link for file in withheld) else "your tools might run it"
+            "it links to other files of yours"
+            if all(file.leads_astray for file in withheld)
+            else "your tools might run it"
         )
         message = (
             f"the result has a new {some([file.path for file in withheld])}, which is not saved here because {cause}"
@@ -357,7 +359,7 @@ class _SavePlanner:
             is_worth_naming = is_missed or not isinstance(entry, Folder)
             return SavedFile(path, place, "withheld", is_guarded=is_missed) if is_worth_naming else None
         if isinstance(entry, Link) and not _has_content(place, entry) and self._leads_astray(path, entry):
-            return SavedFile(path, place, "withheld", is_guarded=True, is_link=True)
+            return SavedFile(path, place, "withheld", is_guarded=True, leads_astray=True)
         if isinstance(entry, Folder) and place.is_dir():
             self.existing_folders.add(place)
             return None
