@@ -17,7 +17,7 @@ from tests.support.programs.scripts import write
 from tests.support.terminal import cli_for
 
 from quorate.api.error_codes import exit_code
-from quorate.errors import JobFailed, RunTimeout
+from quorate.errors import InvalidField, JobFailed, RunTimeout
 from quorate.node.deployment.configs import Switches
 
 pytestmark = pytest.mark.slow
@@ -125,6 +125,15 @@ def test_what_cannot_return_fails_the_command_after_the_rest_is_saved(typed, com
     files = json.loads(typed("result --json", is_refused=True).out)["files"]
     assert [(file["path"], file["how"]) for file in files] == [("rest", "same"), (name, "lost")]
     typed(f"run --allow lost-files {line}")
+
+
+def test_saving_from_python_needs_the_same_word(typed, network):
+    line = "run --json --container ../tool.tar -- sh -c ': > rest; mkfifo pipe'"
+    result = network.client().wait(json.loads(typed(line, is_refused=True).out)["job"])
+    for allow, said in (([], "the program left pipe"), (["lost"], "nothing that saving can allow")):
+        with pytest.raises(InvalidField, match=said):
+            result.save("../out", allow=allow)
+    assert result.save("../out", allow=["lost-files"]) == [Path("../out/rest")]
 
 
 def test_a_file_is_not_deleted_for_its_namesake_from_elsewhere(typed):

@@ -2,7 +2,8 @@
 
 import pytest
 
-from quorate.errors import MalformedBytes
+from quorate.client.drafting.input_tree import describe_input_tree
+from quorate.errors import MalformedBytes, TooLarge
 from quorate.execute.trees.input_trees import arrange_inputs, find_destination
 from quorate.execute.trees.result_trees import (
     EntriesLeft,
@@ -11,7 +12,8 @@ from quorate.execute.trees.result_trees import (
     list_left_out,
     read_result_tree,
 )
-from quorate.model.runs.workspace import InputTree, RunFile, Symlink
+from quorate.model.runs.workspace import FILES_MAX, InputTree, RunFile, Symlink
+from quorate.scripts.excluded_files import Sieve
 
 NOTHING = InputTree((), (), ())
 
@@ -67,6 +69,11 @@ def test_a_large_file_stays_a_copy():
 def test_no_directory_is_made_through_a_link_or_outside():
     folders = ("../up", "/top", "a/below", "empty", "latest/x", "tmp")
     assert arrange({"a": "", "d/f": "", "latest/f": ""}, {"latest": "d"}, folders)[2] == ["empty"]
+
+
+def test_too_many_empty_directories_are_refused():
+    with pytest.raises(TooLarge, match="empty directories"):
+        describe_input_tree([], [], {}, Sieve(folders=[*map(str, range(FILES_MAX + 1))]))
 
 
 def test_a_result_has_only_what_the_program_changed():

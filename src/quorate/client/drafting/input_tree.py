@@ -7,6 +7,7 @@ import stat
 from collections.abc import Collection, Iterable, Mapping
 from pathlib import Path
 
+from quorate.errors import TooLarge
 from quorate.execute.trees.input_trees import arrange_inputs, list_with_parents
 from quorate.files.job_paths import name_of
 from quorate.files.operating_system import IS_WINDOWS
@@ -24,7 +25,10 @@ def describe_input_tree(
     executables = sorted(path for path in paths if is_executable(sources.get(path) or name_of(path)))
     links = (Symlink(path, target) for path, target in sorted(sieve.links.items()) if is_link_target(target))
     folders = _list_empty(sieve.folders, (*paths, *large_paths))
-    found = InputTree(tuple(executables[:FILES_MAX]), tuple(folders[:FILES_MAX]), tuple(links)[:FILES_MAX])
+    found = InputTree(tuple(executables), tuple(folders), tuple(links))
+    if max(map(len, (found.executables, found.folders, found.symlinks))) > FILES_MAX:
+        message = "the job has too many empty directories, links or executable files"
+        raise TooLarge(message, field="dir", limit=f"{FILES_MAX:,} of each", fix="pack them into an archive")
     return arrange_inputs(found, files, large_paths).tree
 
 

@@ -215,7 +215,10 @@ class Result:
         from quorate.client.results.tree_entries import Folder, describe_lost
 
         require_local(folder, "folder")
-        self._output()
+        if unknown := sorted(set(allow) - {LOST_FILES}):
+            message = f"{unknown[0][:40]!r} is nothing that saving can allow"
+            raise errors.InvalidField(message, field="allow", fix=f"pass allow=[{LOST_FILES!r}], or omit it")
+        self._output()  # refuses an array
         (element,) = self.elements()
         entries = list_entries(element)
         saved = save_files(entries, Path(folder))
