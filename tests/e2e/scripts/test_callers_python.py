@@ -8,6 +8,8 @@ from tests.support.programs.native import native_visible
 from tests.support.programs.scripts import write
 
 from quorate.environments.projects import local_pythons
+from quorate.errors import UserError
+from quorate.execute.native import host_requirements
 
 pytestmark = pytest.mark.slow
 
@@ -36,3 +38,9 @@ def test_a_function_gets_the_python_of_its_caller(version, options):
 
 def test_a_named_runtime_brings_its_own_python(version):
     assert version.options(runtime="python-small").here() != list(sys.version_info[:2])
+
+
+def test_without_the_native_runtime_it_stops_and_names_the_other(version, monkeypatch):
+    monkeypatch.setenv(host_requirements.VARIABLE, "off")
+    with pytest.raises(UserError, match=r"this Python is for Python 3.*runtime='python"):
+        version.here()
