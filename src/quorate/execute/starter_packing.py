@@ -34,7 +34,8 @@ _NATIVE = (
     *("commands", "denied_network", "r_notebook", "environment_links", "environment_tools"),
     *("for_jupyter__core", "for_jupyter__client_manager", "jupyter_kernel", "jupyter_messages"),
     *("matplotlib_files", "for_matplotlib_font__manager", "for_matplotlib_style", "package_lookups", "latex"),
-    "for_matplotlib_backends_backend__pdf",
+    *("for_matplotlib_backends_backend__pdf", "durations", "for_cProfile", "for_optuna"),
+    "for_sklearn_model__selection",
 )
 """The modules for native scripts only; `_IN_BOTH` are also for WebAssembly. Unlisted ones emulate what that lacks."""
 

@@ -46,8 +46,8 @@ GPU_JAIL = ("weaker_gpu_jail",)
 """The isolation that a function on a GPU reports instead of the usual jail layers."""
 Words = Annotated[tuple[Word, ...], msgspec.Meta(max_length=32)]
 FUNCTIONS_MAX = 16
-CAPABILITIES_MAX = 48
-"""Each function of an offer counts as one capability. Earlier releases refuse an offer with more."""
+CAPABILITIES_MAX = 64
+"""Each function of an offer counts as one capability."""
 CREDENTIALS_MAX = 4
 PRICED_ROWS = CLASSES[1:]
 """The sizes of a proof's table, in rows, that have a price. A smaller table costs as much as the first size."""

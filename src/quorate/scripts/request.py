@@ -92,6 +92,8 @@ class RunRequest:
     """The weaknesses that the user accepts by name. Drafting acts on those in `SCRIPT_WORDS`."""
     takes_variables: bool = False
     """Whether the script gets the user's variables that it reads. Only a run that nobody else sees may have that."""
+    has_real_clock: bool = False
+    """Whether a native script gets the machine's clock. Only a run that nobody compares may have that."""
     user_variables: Sequence[str] | None = None
     """The names from `list_user_variables`, if this process has not got the user's environment, as on a host."""
     time_zone: str | None = None

@@ -53,7 +53,6 @@ from quorate.scripts.settings.host_settings import (
     list_code_differences,
     own_code,
     read_file_times,
-    subtracts_times,
 )
 from quorate.scripts.steps.entered_environments import describe_environment
 from quorate.scripts.steps.installed_packages import list_sure_modules
@@ -184,8 +183,6 @@ class NativeJob:
         if step.kind != "function":  # changed settings would stop a function's unfinished map from resuming
             place |= {"kind": step.kind, "skips_missing": self._request.needed == "skip"}
             parts["missed_packages"] = None
-            if subtracts_times(own_code(step.path, files)):  # that edition's shim does not record clock reads
-                parts["static_findings"] = [*parts["static_findings"], "clock"]
         starter = starter_file(start, place, parts, files, is_native=True)
         choices = _choices(WheelLock(wheels=locked.lock.wheels), locked.dependencies, makers, FIRST_EDITION)
         return packing._replace(choices=choices, files=(*packing.files, starter))
@@ -304,6 +301,7 @@ class NativeJob:
             observers=observers,
             findings=tuple(parts["static_findings"]),
             skips_missing=request.needed == "skip",
+            has_real_clock=request.has_real_clock,
         )
 
     def _list_file_times(self) -> list[tuple[str, int]]:

@@ -29,9 +29,6 @@ if [ -z "$("{tools}objdump" -h "$output" | grep -F .interp)" ] && [[ " $* " != *
     record static_programs  # it starts without the loader that would answer a rewritten cpuid
     exit 0
 fi
-timers='clock|clock_gettime|gettimeofday|times?|getrusage|omp_get_wtime|_ZNSt6chrono.*3nowEv'
-timers+='|_gfortran_(cpu_time|system_clock|date_and_time).*'
-[ -z "$("{tools}nm" -Du "$output" 2>&1 | grep -E " U ($timers)(@|\$)")" ] || record timed_programs
 found=$("{tools}objdump" -dF --no-show-raw-insn "$output" |
     grep -E $'^[0-9a-f]+ <.*File Offset|\t(cpuid|v?(rsqrt|rcp)(14|28)?[ps][sdh])\\b' |
     grep -B1 $'\t' | grep -v '^--$')

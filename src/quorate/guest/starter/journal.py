@@ -13,6 +13,8 @@ LACKS = ("X", "N", "K", "python_package", "r_package", "kernel", "kernel_option"
 """A program, a host, the network, a package, a kernel or its option, or an environment that a process has missed."""
 DOWNLOADERS = ("curl", "wget")
 """A run that wanted to start one of these has tried to use the network."""
+_WAIT_MS_MIN = 64
+"""A shorter duration may consist of the clock's ticks alone."""
 _MARKERS = (".git", ".svn")
 """Such a folder marks the root of a project, so the job needs only its name."""
 
@@ -43,6 +45,8 @@ def replay(patterns: "list[str]") -> None:
             _add("clock", "")
         elif name == "O":  # `own_time.c` explains this kind and the last
             _add("overwritten", lookups.placed(text))
+        elif name == "I":  # see `durations.c`
+            _add("durations", text)
         elif name == "B":  # see `children.c`
             _add("crashes", text)
         elif name == "X":
@@ -122,6 +126,9 @@ def _tidy() -> None:
     for place in record["removed"]:
         _mark_if_replaced(_whole(place))
     record["copied"] = [place for place in record.get("copied", ()) if os.path.exists(_whole(place))]
+    if "durations" in record:  # threads may change them a little, so only the magnitude of the shortest is kept
+        shortest_ms = min(map(int, record["durations"]))
+        record["durations"] = [str(1 << shortest_ms.bit_length() if shortest_ms >= _WAIT_MS_MIN else 0)]
     for name in sorted(record):
         record[name] = sorted(record.pop(name))[: lookups.PATHS_MAX]
 

@@ -452,14 +452,39 @@ record_unseeded_draws <- function(...) {
   if (!is_seeded && length(state) > 1 && state[2] != 624L) record("random", "")
 }
 # The shim takes a look for one of these paths as a message; see own_time.c.
-announcing <- function(read_clock) function() {
-  if (is_own(parent.frame())) file.exists("/dev/job/clock")
-  read_clock()
-}
 Sys.time <- base::Sys.time
+# See durations.c. A reading of the wall clock is true if the job has either file, and one of the processor's only if
+# it has the first.
+own_readings <- numeric()
+record_duration <- function(seconds, clocks) {
+  if (!any(file.exists(file.path("/dev/job", clocks)))) record("I", sprintf("%.0f", 1000 * abs(seconds)))
+}
+read_wall_clock <- function() {
+  is_own_reading <- is_own(parent.frame())
+  if (is_own_reading) file.exists("/dev/job/clock")
+  now <- Sys.time()
+  if (is_own_reading) own_readings[length(own_readings) + 1] <<- as.numeric(now)
+  now
+}
+watch_difference <- function(later, earlier) {
+  if (!inherits(later, "POSIXct") || !inherits(earlier, "POSIXct")) return()
+  both <- c(as.numeric(later), as.numeric(earlier))
+  if (length(both) == 2 && all(both %in% own_readings)) record_duration(diff(both), c("real-clock", "readings"))
+}
+watch_timing <- function(caller) if (is_own(caller)) record_duration(0, "real-clock")
+proc.time <- base::proc.time
+replace_in(baseenv(), "proc.time", function() {
+  watch_timing(parent.frame())
+  proc.time()
+})
+begin_with("system.time", bquote(.(watch_timing)(parent.frame())))
+begin_with("difftime", bquote(.(watch_difference)(time1, time2)))
 date <- base::date
-replace_in(baseenv(), "Sys.time", announcing(Sys.time))
-replace_in(baseenv(), "date", announcing(date))
+replace_in(baseenv(), "Sys.time", read_wall_clock)
+replace_in(baseenv(), "date", function() {
+  if (is_own(parent.frame())) file.exists("/dev/job/clock")
+  date()
+})
 record_clock_seed <- function(seed) {
   if (is.na(seed) || seed < 1e9 || abs(as.numeric(Sys.time()) - seed) > 2) return()
   record("clock_seed", sprintf("%.0f", floor(seed)))

@@ -90,6 +90,8 @@ class RunSettings(Value, frozen=True, tag="run_settings"):
     findings: Annotated[tuple[Finding, ...], msgspec.Meta(max_length=2)]  # what was found in the code before the run
     skips_missing: bool
     later_seeds: Annotated[tuple[Bytes32, ...], msgspec.Meta(max_length=SEEDS_MAX), Since(SEED_PROTOCOL)] = ()
+    has_real_clock: Annotated[bool, Since(SEED_PROTOCOL)] = False
+    """Whether the run gets the machine's clock, so that no other run gives the same bytes."""
 
     def __post_init__(self) -> None:
         """`folder` and `home` are absolute paths. `clock_ms` is before the year 2116."""

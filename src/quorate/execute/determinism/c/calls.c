@@ -75,7 +75,7 @@ static object *serve(object *module, object *arguments) {
     for (struct order order; KERNEL(read, orders, &order, sizeof order) == sizeof order;) {
         reap(0, 0, NULL);
         job()->elapsed_ns = elapsed_ns;
-        job()->wall_lead_ns = wall_lead_ns + clock_lead_of(&order.key);
+        job()->wall_lead_ns = wall_lead_ns + (has_real_clock() ? 0 : clock_lead_of(&order.key));
         job()->own_reading_ns = job()->formatted_reading_ns = job()->used_second = job()->zone_offset_s = 0;
         memset((void *)job()->program_counts, 0, sizeof job()->program_counts);
         KERNEL(chdir, folder);

@@ -4,7 +4,9 @@
    A tick goes to the next multiple of a step. The main thread's step is large, so its readings do not depend on a few
    readings by others. Code that polls while others compute would make each run differ. So its waits do not move the
    job's clock: they add to a lead that only such code sees. That holds for a script's compiled libraries, and for
-   POLLING_MODULES, and for other programs while they poll for a child, as R's mclapply does once a second. */
+   POLLING_MODULES, and for other programs while they poll for a child, as R's mclapply does once a second.
+
+   true_time.c has the exceptions. */
 #include "shim.h"
 
 #include <sys/resource.h>
@@ -19,7 +21,6 @@
    The step is a multiple of MAIN_STEP, and above a millisecond so that no rounding makes two readings equal. */
 #define OWN_STEP (1100 * MICROSECOND)
 #define OWN_STEPS_MAX 1000
-#define UPTIME (1000000 * SECOND)
 #define FOREVER (INT64_MAX / 2)
 #define POLL_MAX (50 * MILLISECOND)
 #define PACE (10 * MILLISECOND)
@@ -77,6 +78,8 @@ static void raise_to(_Atomic int64_t *value, int64_t least) {
 
 int64_t tick(int64_t step_ns) {
     _Atomic int64_t *elapsed = &job()->elapsed_ns;
+    if (has_real_clock())
+        raise_to(elapsed, real_elapsed_ns());
     int64_t seen = *elapsed;
     while (!atomic_compare_exchange_weak(elapsed, &seen, roundup(seen + 1, step_ns)))
         continue;
@@ -123,7 +126,7 @@ static int64_t polling_reading(void) {
     return now_ns;
 }
 
-static int64_t program_reading(const char *module, bool is_own) {
+static int64_t program_reading(const char *module, bool is_own, bool is_measuring) {
     static int64_t main_steps, own_steps;
     thread.is_polling = is_within(module, POLLING_MODULES);
     if (thread.is_polling && !thread.is_monitor && !strcmp(module, "tqdm._monitor")) {
@@ -136,8 +139,15 @@ static int64_t program_reading(const char *module, bool is_own) {
     int64_t step_ns = is_main && main_steps++ < MAIN_STEPS_MAX ? MAIN_STEP : MICROSECOND;
     if (is_own && (is_main || !is_python()) && own_steps++ < OWN_STEPS_MAX)
         step_ns = OWN_STEP;
+    int64_t recorded_ns = (is_own || is_measuring) && (is_main || !is_python()) ? next_recorded_ns() : 0;
+    raise_to(&job()->elapsed_ns, recorded_ns);
+    if (job()->recorded_count && (recorded_ns || !is_measuring)) /* or the job's clock would overtake the recorded one */
+        return tick(MICROSECOND);
     keep_pace(step_ns);
-    return tick(step_ns);
+    int64_t now_ns = tick(step_ns);
+    if (is_measuring)
+        watch_reading(false);
+    return now_ns;
 }
 
 /* Rust seeds hash tables by the wall clock, so there each thread has a lead of its own. */
@@ -148,9 +158,21 @@ static int64_t library_reading(bool is_wall, int64_t step_ns) {
     return elapsed_ns + (library_lead_ns += step_ns);
 }
 
-static int64_t reading(clockid_t clock, void *caller) {
-    if (clock < 0 || clock == CLOCK_PROCESS_CPUTIME_ID || clock == CLOCK_THREAD_CPUTIME_ID)
+static bool is_measuring(void *caller, bool has_fraction) {
+    if (call_started_ns || settings()->has_image || is_library(caller))
+        return false;
+    return is_python() ? is_measuring_module(running_module()) : is_measuring_program(has_fraction);
+}
+
+static int64_t reading(clockid_t clock, void *caller, bool has_fraction) {
+    bool is_of_processor = clock < 0 || clock == CLOCK_PROCESS_CPUTIME_ID || clock == CLOCK_THREAD_CPUTIME_ID;
+    if (has_real_clock())
+        return is_of_processor ? real_ns(clock) : origin_ns(clock) + tick(1);
+    if (is_of_processor) {
+        if (is_measuring(caller, true))
+            watch_reading(true);
         return processor_ns += MAIN_STEP;
+    }
     if (call_started_ns)
         return call_reading(is_wall(clock), caller);
     thread.deadline_ns = 0;
@@ -158,7 +180,8 @@ static int64_t reading(clockid_t clock, void *caller) {
         return origin_ns(clock) + library_reading(is_wall(clock), clock == CLOCK_MONOTONIC_COARSE ? 0 : MICROSECOND);
     const char *module = running_module();
     bool is_own = module && is_wall(clock) && !settings()->has_image && is_own_reading(module);
-    thread.last_reading_ns = module ? program_reading(module, is_own) : job()->elapsed_ns;
+    thread.last_reading_ns =
+        module ? program_reading(module, is_own, is_measuring(caller, has_fraction)) : job()->elapsed_ns;
     if (is_own)
         note_own_reading(origin_ns(clock) + thread.last_reading_ns + thread.parent_lead_ns);
     if (thread.is_polling && !is_wall(clock))
@@ -176,6 +199,8 @@ clockid_t clock_near(const struct timespec *deadline) {
 struct wait wait_for(enum wait_kind kind, int64_t length_ns, void *caller) {
     if (call_started_ns)
         return call_wait(kind, length_ns, caller);
+    if (has_real_clock())
+        return (struct wait){.moves = NOTHING};
     struct wait wait = {.moves = JOB_CLOCK, .from_ns = job()->elapsed_ns, .length_ns = length_ns};
     if (length_ns <= 0 || thread.is_monitor || (kind == CONDITION && is_interpreter(caller))) /* the last is the GIL */
         return (struct wait){.moves = NOTHING};
@@ -209,9 +234,10 @@ struct wait wait_until(enum wait_kind kind, clockid_t clock, const struct timesp
     }
     if (thread.deadline_ns && thread.deadline_ns == to_ns(deadline)) /* it goes on after a signal */
         return thread.wait;
-    int64_t now_ns = is_interpreter(caller) ? thread.last_reading_ns
-                     : is_library(caller)   ? library_reading(is_wall(clock), 0)
-                                            : job()->elapsed_ns;
+    int64_t now_ns = has_real_clock()         ? tick(1)
+                     : is_interpreter(caller) ? thread.last_reading_ns
+                     : is_library(caller)     ? library_reading(is_wall(clock), 0)
+                                              : job()->elapsed_ns;
     int64_t length_ns = MAX(0, to_ns(deadline) - origin_ns(clock) - now_ns);
     thread.deadline_ns = to_ns(deadline);
     thread.wait = wait_for(kind, length_ns, caller);
@@ -252,7 +278,7 @@ int read_clock(clockid_t clock, struct timespec *time, void *caller) {
         return with_errno(-EINVAL);
     if (!time)
         return with_errno(-EFAULT);
-    *time = from_ns(reading(clock, caller));
+    *time = from_ns(reading(clock, caller, true));
     return 0;
 }
 
@@ -272,14 +298,14 @@ static struct timeval to_timeval(int64_t ns) {
 
 EXPORT int gettimeofday(struct timeval *time, void *zone) {
     if (time)
-        *time = to_timeval(reading(CLOCK_REALTIME, CALLER));
+        *time = to_timeval(reading(CLOCK_REALTIME, CALLER, true));
     if (zone)
         *(struct timezone *)zone = (struct timezone){0};
     return 0;
 }
 
 EXPORT time_t time(time_t *copy) {
-    time_t now = reading(CLOCK_REALTIME, CALLER) / SECOND;
+    time_t now = reading(CLOCK_REALTIME, CALLER, false) / SECOND;
     if (copy)
         *copy = now;
     return now;
@@ -290,20 +316,24 @@ EXPORT int timespec_get(struct timespec *time, int base) {
 }
 
 EXPORT clock_t clock(void) {
-    return reading(CLOCK_PROCESS_CPUTIME_ID, CALLER) / MICROSECOND;
+    return reading(CLOCK_PROCESS_CPUTIME_ID, CALLER, true) / MICROSECOND;
 }
 
 EXPORT clock_t times(struct tms *spent) {
     int64_t unit_ns = SECOND / sysconf(_SC_CLK_TCK);
+    if (has_real_clock())
+        return KERNEL(times, spent);
     if (spent)
-        *spent = (struct tms){.tms_utime = reading(CLOCK_PROCESS_CPUTIME_ID, CALLER) / unit_ns};
-    return reading(CLOCK_MONOTONIC, CALLER) / unit_ns;
+        *spent = (struct tms){.tms_utime = reading(CLOCK_PROCESS_CPUTIME_ID, CALLER, true) / unit_ns};
+    return reading(CLOCK_MONOTONIC, CALLER, true) / unit_ns;
 }
 
 EXPORT int getrusage(__rusage_who_t who, struct rusage *usage) {
+    if (has_real_clock())
+        return with_errno(KERNEL(getrusage, who, usage));
     if (!usage)
         return with_errno(-EFAULT);
-    *usage = (struct rusage){.ru_utime = to_timeval(reading(CLOCK_PROCESS_CPUTIME_ID, CALLER))};
+    *usage = (struct rusage){.ru_utime = to_timeval(reading(CLOCK_PROCESS_CPUTIME_ID, CALLER, true))};
     return 0;
 }
 
@@ -317,5 +347,8 @@ ON_LOAD void begin(void) {
     if (atomic_compare_exchange_strong(&job()->main_process, &(int32_t){0}, getpid()) && !settings()->has_image)
         job()->wall_lead_ns = clock_lead_of(&settings()->seed);
     is_main_process = job()->main_process == getpid();
+    int64_t elapsed_ns = real_elapsed_ns();
+    if (is_main_process && has_real_clock()) /* a job may have waited long for its provider */
+        job()->wall_lead_ns = real_ns(CLOCK_REALTIME) - elapsed_ns - settings()->started_ns;
     __register_atfork(NULL, NULL, in_child, NULL);
 }

@@ -5,6 +5,7 @@
      U  a file that was opened for an update, which keeps its content
      M  an absolute path that was tested or opened, and does not exist
      V  the name of an environment variable that was looked up, and is not set
+     R  the index and the microseconds of a recorded reading of the clock
      C  the id and the command line of a process that has started
      X  the id of a process that could not start a program
      Z  the exit code and the id of a process that has failed, and the name of its parent
@@ -83,6 +84,10 @@ EXPORT char *getenv(const char *name) {
 /* No program of a job gains privileges, so the two functions are the same. */
 EXPORT char *secure_getenv(const char *name) {
     return getenv(name);
+}
+
+void observe_reading(const char *text) {
+    append_to(OBSERVATIONS, 'R', text);
 }
 
 void observe_failed_start(void) {

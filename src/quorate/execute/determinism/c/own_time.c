@@ -39,7 +39,8 @@ void note_own_reading(int64_t wall_ns) {
 
 /* Several processes may use the same second, and the clock must move only once. */
 static void leave_second(int64_t second) {
-    if (wall_now_ns() / SECOND == second && atomic_exchange(&job()->used_second, second) != second)
+    bool is_simulated = !has_real_clock() && !job()->recorded_count;
+    if (is_simulated && wall_now_ns() / SECOND == second && atomic_exchange(&job()->used_second, second) != second)
         job()->wall_lead_ns += SECOND;
 }
 

@@ -34,6 +34,7 @@
 #define MICROSECOND 1000L
 #define MILLISECOND 1000000L
 #define SECOND 1000000000L
+#define UPTIME (1000000 * SECOND) /* where the monotonic clock starts */
 /* A time that the job sets is stored this far in the future. So it cannot be taken for one that the kernel has set.
    The times of ext4 end in the year 2446. */
 #define SHIFT_S (1L << 33)
@@ -70,6 +71,8 @@ struct job {
     } inodes[65536];
     _Atomic uint32_t port_counts[2]; /* see loopback.c */
     _Atomic uint64_t inode_lock;
+    _Atomic int64_t real_start_ns, recorded_count; /* see true_time.c */
+    _Atomic int64_t unix_time_read_ns; /* see durations.c */
 };
 
 /* pthread_atfork, without the need for libpthread. */
@@ -146,6 +149,16 @@ void note_own_reading(int64_t wall_ns);
 void take_clock_request(const char *path);
 void watch_name(int folder, const char *path, bool is_replaced);
 
+/* true_time.c */
+bool has_real_clock(void);
+int64_t real_elapsed_ns(void);
+int64_t next_recorded_ns(void);
+
+/* durations.c */
+bool is_measuring_module(const char *module);
+bool is_measuring_program(bool has_fraction);
+void watch_reading(bool is_of_processor);
+
 /* waits.c */
 long futex(long word, int operation, long value, const struct timespec *timeout, long other, long mask, void *caller);
 
@@ -206,6 +219,7 @@ void record_connection(int port, void *caller);
 void observe_path(char kind, int folder, const char *path);
 void observe_missing_path(const char *path);
 void observe_unset_variable(const char *name);
+void observe_reading(const char *text);
 void observe_failed_start(void);
 void observe_exit(int status, pid_t process, const char *command);
 

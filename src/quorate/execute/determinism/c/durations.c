@@ -1,0 +1,159 @@
+/* Notices that the user's code measures a duration on the simulated clock, which leaves out the time of computing.
+   The journal gets the kind I, with the duration in milliseconds.
+
+   A time stamp is harmless, so in Python only the subtraction of two readings counts. Other programs do not show
+   what they compute, so there a second reading counts. R has its own check in the starter. */
+#include "shim.h"
+
+#include <stdio.h>
+#include <sys/auxv.h>
+
+WEAK object *PyImport_GetModuleDict(void);
+WEAK object *PyImport_ImportModule(const char *);
+WEAK object *PyModule_GetDict(object *);
+WEAK object *PyDict_GetItemString(object *, const char *);
+WEAK object *PyObject_CallMethod(object *, const char *, const char *, ...);
+WEAK double PyFloat_AsDouble(object *);
+WEAK long long PyLong_AsLongLongAndOverflow(object *, int *);
+WEAK int Py_AddPendingCall(int (*)(void *), void *);
+WEAK void Py_DecRef(object *);
+WEAK void PyErr_Clear(void);
+WEAK extern const unsigned long Py_Version;
+
+typedef object *(*operation)(object *, object *);
+/* The beginnings of PyObject and PyTypeObject. */
+struct object {
+    long references;
+    struct type *type;
+};
+struct type {
+    void *head[3];
+    const char *name;
+    void *between[8];
+    struct {
+        operation add, subtract;
+    } *numbers;
+};
+WEAK extern struct type PyFloat_Type, PyLong_Type;
+
+/* These measure on behalf of the user's code. */
+static const char *const MEASURING_MODULES[] = {"timeit", "IPython.core.magics.execution", NULL};
+
+static operation subtract_floats, subtract_integers, subtract_dates;
+static bool is_printing_unix_time;
+
+bool is_measuring_module(const char *module) {
+    return module && (starts_with_any(module, MEASURING_MODULES) || is_own_module(module));
+}
+
+/* `has_fraction` is false for time(), with which programs seed generators and write logs. */
+bool is_measuring_program(bool has_fraction) {
+    static bool is_known, is_own;
+    static int bash_count; /* its first reading is when it starts */
+    char absolute[PATH_MAX];
+    if (!is_known)
+        is_own = resolve_own_path(AT_FDCWD, (char *)getauxval(AT_EXECFN), absolute);
+    is_known = true;
+    return is_printing_unix_time || (has_fraction && (is_own || (is_bash() && bash_count++)));
+}
+
+static void note_duration(int64_t length_ns) {
+    static int64_t shortest_ms = INT64_MAX;
+    char text[24];
+    if (length_ns / MILLISECOND >= shortest_ms)
+        return;
+    snprintf(text, sizeof text, "%ld", shortest_ms = length_ns / MILLISECOND);
+    append('I', text);
+}
+
+/* A process without the starter has no such module. */
+#define TELL_STARTER(...) \
+    ({ \
+        object *module = PyImport_ImportModule("_starter.durations"); \
+        object *result = module ? PyObject_CallMethod(module, __VA_ARGS__) : NULL; \
+        result ? Py_DecRef(result) : PyErr_Clear(); \
+        Py_DecRef(module); \
+    })
+
+/* Returns by how much a reading of the wall clock or the monotonic clock was multiplied to give this, or 0. */
+static double find_scale(double number) {
+    double started_s = settings()->started_ns / SECOND, wall_s = (double)wall_now_ns() / SECOND + 1;
+    double steady_s = (double)(UPTIME + job()->elapsed_ns + MILLISECOND) / SECOND;
+    for (double scale = 1; scale <= SECOND && number >= scale * UPTIME / SECOND; scale *= 1000) {
+        double seconds = number / scale;
+        if ((started_s <= seconds && seconds <= wall_s) || (UPTIME / SECOND < seconds && seconds <= steady_s))
+            return scale;
+    }
+    return 0;
+}
+
+static double to_double(object *number) {
+    int overflow;
+    if (number->type == &PyLong_Type)
+        return PyLong_AsLongLongAndOverflow(number, &overflow);
+    return number->type == &PyFloat_Type ? PyFloat_AsDouble(number) : 0;
+}
+
+static object *watch_numbers(operation subtract, object *later, object *earlier) {
+    double scale = find_scale(to_double(later));
+    if (scale && scale == find_scale(to_double(earlier)) && is_measuring_module(running_module()))
+        TELL_STARTER("note_numbers", "d", __builtin_fabs(to_double(later) - to_double(earlier)) / scale);
+    return subtract(later, earlier);
+}
+
+static object *watch_floats(object *later, object *earlier) {
+    return watch_numbers(subtract_floats, later, earlier);
+}
+
+static object *watch_integers(object *later, object *earlier) {
+    return watch_numbers(subtract_integers, later, earlier);
+}
+
+static object *watch_dates(object *later, object *earlier) {
+    double started_s = (double)settings()->started_ns / SECOND, now_s = (double)wall_now_ns() / SECOND;
+    if (later->type == earlier->type && is_measuring_module(running_module()))
+        TELL_STARTER("note_dates", "OOdd", later, earlier, started_s, now_s);
+    return subtract_dates(later, earlier);
+}
+
+/* The name shows whether the type has the usual layout, which it lacks in a Python without the GIL. */
+static void watch(struct type *type, const char *name, operation *plain, operation watched) {
+    if (!*plain && type && !strcmp(type->name, name)) {
+        *plain = type->numbers->subtract;
+        type->numbers->subtract = watched;
+    }
+}
+
+static int examine_running_code(void *unused) {
+    TELL_STARTER("examine_running_code", NULL);
+    return 0;
+}
+
+/* Takes a simulated reading of the measuring code. */
+void watch_reading(bool is_of_processor) {
+    static int64_t processor_count, count, previous_ns;
+    int64_t now_ns = job()->elapsed_ns;
+    if (is_of_processor) {
+        if (processor_count++)
+            note_duration(0);
+    } else if (is_python()) {
+        object *module = PyDict_GetItemString(PyImport_GetModuleDict(), "_datetime");
+        object *datetime = module ? PyDict_GetItemString(PyModule_GetDict(module), "datetime") : NULL;
+        watch(&PyFloat_Type, "float", &subtract_floats, watch_floats);
+        watch(&PyLong_Type, "int", &subtract_integers, watch_integers);
+        watch((struct type *)datetime, "datetime.datetime", &subtract_dates, watch_dates);
+        /* After a loop, only this version subtracts numbers without asking their type even the first time. */
+        if (count++ && &Py_Version && Py_Version >> 16 == 0x030B)
+            Py_AddPendingCall(examine_running_code, NULL);
+    } else {
+        int64_t earlier_ns = is_printing_unix_time ? atomic_exchange(&job()->unix_time_read_ns, now_ns) : previous_ns;
+        if (earlier_ns || is_bash())
+            note_duration(now_ns - earlier_ns);
+        previous_ns = now_ns;
+    }
+}
+
+ON_LOAD void begin(int count, char **words) {
+    for (int index = 1; index < count && !strcmp(basename(words[0]), "date"); index++)
+        is_printing_unix_time |= !strncmp(words[index], "+%s", 3);
+}
