@@ -12,7 +12,7 @@ import pytest
 from quorate.bundle.archives import find_bundle
 from quorate.client import job_forms
 from quorate.client.records import run_record_check
-from quorate.client.records.draft_origin import Origin, accept_any_run
+from quorate.client.records.draft_origin import Origin
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results import result_files
 from quorate.client.results.array_elements import Element
@@ -177,4 +177,5 @@ def test_the_user_can_accept_a_run_that_missed_a_network_share(here, monkeypatch
     record = RunRecord(Origin(folder=bytes(here), sent=(), read_ns=1, script="main.py"), [part])
     with pytest.raises(BadScript, match="no network shares"):
         record.require_complete(None)
-    record.require_complete(accept_any_run)
+    record.accept([], skips_missing=True)
+    record.require_complete(None)

@@ -37,6 +37,7 @@ from quorate.client.results.result import Result
 from quorate.client.transport.response_checks import error_without_result
 from quorate.client.user_text.user_warnings import describe_refutation
 from quorate.files.file_formatting import some
+from quorate.model.demands import NO_NETWORK
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.responses.views import JobView
 from quorate.model.runs.workspace import FILES_MAX
@@ -50,6 +51,8 @@ SUFFIXES = (".py", ".ipynb")
 AS_A_FORM = "send a form: curl -F program=@script.py -F file=@data.csv"
 NO_VOTE = "no vote: only one machine reported this result"
 SKIP = "skip-missing"
+ACCEPTS = (SKIP, "allow")
+"""The query parameters that accept a result in spite of what its run lacked."""
 
 
 class RunsApi:
@@ -74,9 +77,12 @@ class RunsApi:
     async def _serve(self, request: Request, held: ExitStack, send: Send) -> None:
         require_key(request, self._key)
         handler = _find_handler(request)
-        parameters = {"run_result": ["wait", SKIP], "run_output": [SKIP], "run_file": [SKIP]}
+        parameters = {"run_result": ["wait", *ACCEPTS], "run_output": [*ACCEPTS], "run_file": [*ACCEPTS]}
         _require_known(request.query_params, parameters.get(handler.__name__, []))
         _skips_missing(Form(request.query_params))
+        if {*request.query_params.getlist("allow")} - {NO_NETWORK}:
+            fix = f"send {NO_NETWORK}, or omit the parameter"
+            raise errors.InvalidField("this parameter has an unknown value", field="allow", limit=NO_NETWORK, fix=fix)
         refuse_above(INPUT_BYTES_MAX, declared_size(request) or 0, "use quorate data add, and quorate run --data")
         body = await whole_body(request, INPUT_BYTES_MAX if handler is start_run else 0, self._bodies, b"", held)
 
@@ -320,8 +326,11 @@ async def _require_result(client: Client, request: Request) -> Result:
 
 
 def _find_lack(record: RunRecord, request: Request) -> errors.UnsentFiles | None:
-    fix = f"start it again with -F 'file=@PATH;filename=PATH' for each file, or accept the result: add ?{SKIP}=yes"
-    return None if _skips_missing(Form(request.query_params)) else record.lack_error(fix)
+    needed = record.name_acceptance()
+    query = "&".join([f"{SKIP}=yes"] * len(needed.names) + [f"allow={NO_NETWORK}"] * bool(record.unreached()))
+    record.accept(request.query_params.getlist("allow"), skips_missing=_skips_missing(Form(request.query_params)))
+    fix = f"start it again with -F 'file=@PATH;filename=PATH' for each file, or accept the result: add ?{query}"
+    return record.lack_error(fix)
 
 
 def _failure(client: Client, view: JobView, result: Result, log: bytes) -> errors.JobFailed:

@@ -132,9 +132,11 @@ async def find_lack(client: Client, job: JobView, result: Result) -> UserError |
     """Return the error for a script that has succeeded without something that it looked for."""
     if tier_in_view(job.privacy).is_joint:
         return None
-    accept = f"save this result with quorate result {job.job[:12]} --skip-missing"
+    record = await asyncio.to_thread(RunRecord, client.origin_of(job.job), result.elements())
+    options = await asyncio.to_thread(record.name_acceptance)
+    accept = f"save this result with quorate result {job.job[:12]} {options.for_command_line()}"
     fix = f"submit it again with what it lacked, or with the option to run without missing files; or {accept}"
-    return await asyncio.to_thread(RunRecord(client.origin_of(job.job), result.elements()).lack_error, fix)
+    return await asyncio.to_thread(record.lack_error, fix)
 
 
 async def _open_result(client: Client, job: JobView, found: OpenedJob) -> None:

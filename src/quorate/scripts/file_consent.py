@@ -15,9 +15,10 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
-from quorate.errors import TooLarge, UnsentFiles
+from quorate.errors import Fix, Options, TooLarge, UnsentFiles
 from quorate.files.file_formatting import file_size, plural, some
 from quorate.files.operating_system import is_link, relative_path
+from quorate.model.demands import MISSING_PACKAGES
 from quorate.model.runs.workspace import FILES_MAX
 from quorate.scripts.excluded_files import is_secret
 from quorate.scripts.job_files import AS_ARCHIVE, FoundFile, is_below, named_as
@@ -159,8 +160,7 @@ def missed_modules_error(script: str, modules: Sequence[str], *, is_function: bo
     message = f"{script} tried to import {some(modules)}, which your environment has but the job did not"
     place = "function" if is_function else "script"
     fix = f"write `import {modules[0]}` in the {place}, or list its package in requirements.txt"
-    option = "skip_missing=True" if is_function else "--skip-missing"
-    return UnsentFiles(message, fix=f"{fix}; or accept the result with {option}")
+    return UnsentFiles(message, fix=Fix(f"{fix}; or accept the result with ", Options(allow=[MISSING_PACKAGES])))
 
 
 def _unsent_error(

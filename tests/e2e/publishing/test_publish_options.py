@@ -151,7 +151,7 @@ def test_data_and_files_that_are_found_at_run_time(author):
 
 
 @pytest.mark.drawn
-@covers("--runtime --fuel --run-seconds --without --skip-missing")
+@covers("--runtime --fuel --run-seconds --without")
 def test_webassembly(author, offline_script):
     """A saved command is always native, so these options reach a bundle through `run --bundle`."""
     write({"a.py": f"{offline_script}import sys\nprint(sys.platform)"})
@@ -159,16 +159,15 @@ def test_webassembly(author, offline_script):
     with runtimes_visible("python-small"):
         author.refuse(f"{options} --without clock a.py", "omit --without")  # no bundle can record it
         author.refuse(f"{options} --fuel 1000 a.py", "fuel")
-        author.refuse(f"{options} a.py", "--skip-missing")
-        assert author.publish(f"{options} --fuel 90000000000 --skip-missing a.py").out == "7\nwasi\n"
+        author.refuse(f"{options} a.py", "--allow no-network")
+        assert author.publish(f"{options} --fuel 90000000000 --allow no-network a.py").out == "7\nwasi\n"
         author.require_same_rerun()
 
 
-@covers("--skip-missing")
 def test_a_failed_connection_that_the_author_has_accepted(author, offline_script):
     write({"a.py": offline_script})
-    author.refuse("a.py", "--skip-missing")
-    assert publish_and_rerun(author, "--skip-missing a.py") == "7\n"
+    author.refuse("--skip-missing a.py", "--allow no-network")
+    assert publish_and_rerun(author, "--allow no-network a.py") == "7\n"
     author.require_same_rerun("--from ../work")
 
 
@@ -178,8 +177,8 @@ def test_a_changed_rerun_may_fail_to_connect_only_if_the_author_has_accepted_tha
     refused = author.ask_reader("rerun", "--file a.py=../edited.py")
     assert (refused.code, "tried to reach" in refused.err) == (192, True)
     write({"a.py": offline_script})
-    author.publish("--skip-missing a.py")
-    assert "--skip-missing" in author.require_same_rerun("--file a.py=../edited.py").err
+    author.publish("--allow no-network a.py")
+    assert "has accepted failed connections" in author.require_same_rerun("--file a.py=../edited.py").err
 
 
 @covers("--skip-missing")
@@ -206,13 +205,13 @@ def test_downloads(author, tmp_path):
 
 
 @pytest.mark.drawn
-@covers("--seeds --each --skip-missing")
+@covers("--seeds --each")
 def test_arrays(author, offline_script):
     counts = "import glob\nprint(len(glob.glob('elements/*/x.txt')))"
     source = f"{offline_script}import random\nopen('x.txt', 'w').write(str(random.random()))"
     write({"a.py": source, "b.py": counts, "in/p.txt": "1", "in/q.txt": "2"})
     for option, count in (("--seeds 1-3", "3"), ("--each in/*.txt", "2")):
-        assert publish_and_rerun(author, f"--skip-missing {option} a.py --then b.py").split()[-1] == count
+        assert publish_and_rerun(author, f"--allow no-network {option} a.py --then b.py").split()[-1] == count
     author.require_same_rerun("--sample 1")
 
 

@@ -76,9 +76,24 @@ def test_a_download_inside_try_stops_until_it_is_fetched_and_a_bundle_keeps_it(r
 def test_the_user_may_accept_the_result_and_gets_a_note() -> None:
     with serving() as server:
         Path("a.py").write_text(FALLS_BACK.format(url=server.url))
-        done = typed("run --here --runtime native a.py --skip-missing")
+        done = typed("run --here --runtime native a.py --allow no-network")
     assert (done.returncode, done.stdout) == (0, "800.0 []\n")
     assert "but a job has no network" in done.stderr
+
+
+@pytest.mark.parametrize(
+    ("command", "word", "other"),
+    [
+        ("echo > /dev/tcp/127.0.0.1/{port}", "no-network", "missing-packages"),
+        ("python3 -c 'import absent_gull'", "missing-packages", "no-network"),
+    ],
+)
+def test_a_step_may_go_on_only_after_the_lack_that_the_user_has_named(command: str, word: str, other: str) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        Path("a.sh").write_text(command.format(port=server.getsockname()[1]) + "; echo 7")
+        stopped = typed(f"run --here --skip-missing --allow {other} a.sh")
+        assert (stopped.returncode, f"--allow {word}" in stopped.stderr) == (192, True), stopped.stderr
+        assert typed(f"run --here --allow {word} a.sh").stdout == "7\n"
 
 
 def test_a_runtime_that_has_imported_urllib_beforehand_records_a_download_that_no_text_shows() -> None:

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorate.client.records.draft_origin import Origin, accept_any_run
+from quorate.client.records.draft_origin import Origin
 from quorate.client.records.run_record_check import RunRecord
 from quorate.errors import BadScript
 
@@ -18,7 +18,6 @@ def test_a_run_that_overwrote_a_file_named_by_the_time_counts_only_if_the_user_a
     overwritten = b"overwritten\0/run_1203.txt\0"
     with pytest.raises(BadScript, match=r"overwrote its own run_1203\.txt"):
         record_of(overwritten).require_complete(None)
-    record_of(overwritten).require_complete(accept_any_run)
     accepted = record_of(overwritten, skips_missing=True)
     accepted.require_complete(None)
     assert "overwrote its own run_1203.txt" in accepted.notes()[0]

@@ -11,7 +11,7 @@ from quorate.client.drafting import http_fetch
 from quorate.client.drafting.http_fetch import fetch, is_public
 from quorate.client.drafting.unsent_files import INDEX, with_downloads
 from quorate.client.local.missing_file_reruns import RunAllowance
-from quorate.client.records.draft_origin import Origin, Unsent, accept_any_run
+from quorate.client.records.draft_origin import Origin, Unsent
 from quorate.client.records.network_attempts import list_attempts
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
@@ -148,7 +148,11 @@ def test_a_lookup_is_recorded_only_if_it_would_ask_another_machine(monkeypatch) 
 def test_a_stored_result_needs_the_acceptance_of_the_user() -> None:
     parts = [Element(0, "success", 0, b"", record=b"hosts\0a.invalid\0")]
     record = RunRecord(Origin(folder=b"", sent=(), read_ns=0, script="a.py"), parts)
-    with pytest.raises(UnsentFiles, match=r"a\.py tried to reach a\.invalid.*quorate result --skip-missing"):
+    with pytest.raises(UnsentFiles, match=r"a\.py tried to reach a\.invalid.*quorate result --allow no-network"):
         record.require_complete(None)
-    record.require_complete(accept_any_run)
-    assert record.lacked() == ["a.invalid"]
+    record.accept([], skips_missing=True)
+    with pytest.raises(UnsentFiles, match="add --allow no-network"):
+        record.require_complete(None)
+    assert (record.lacked(), record.name_acceptance().as_words()) == (["a.invalid"], ["--allow", "no-network"])
+    record.accept(["no-network"], skips_missing=False)
+    record.require_complete(None)

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import os
 import shutil
+from contextlib import nullcontext
 from pathlib import Path
 
 import msgspec
@@ -47,6 +48,45 @@ def test_a_mere_test_for_a_program_is_not_why_a_run_fails_that_has_lacked_a_pack
     origin = Origin(folder=os.getcwdb(), sent=(), read_ns=0, script="report.sh", packages={})
     record = RunRecord(origin, [Element(0, "exit", 1, b"", record=b"program_probes\0pdflatex\0" + lack)])
     assert ("pdflatex" in [one.source for one in record.lacked_tools()]) == (is_installed or not lack)
+
+
+LOSSES = {
+    "skip-missing": f"missing\0{RATES}\0",
+    "no-network": "hosts\0rates.invalid\0",
+    "missing-packages": "python_packages\0gull\0",
+}
+
+
+def require_complete(record: str, **origin: object) -> None:
+    origin = Origin(folder=os.getcwdb(), sent=("report.py",), read_ns=0, script="report.py", **origin)
+    RunRecord(origin, [Element(0, "success", 0, b"", record=record.encode())]).require_complete(None)
+
+
+@pytest.mark.parametrize("loss", LOSSES)
+@pytest.mark.parametrize("accepted", LOSSES)
+def test_each_loss_is_accepted_only_by_its_own_name(loss: str, accepted: str) -> None:
+    with nullcontext() if loss == accepted else pytest.raises(UnsentFiles, match=loss):
+        require_complete(LOSSES[loss], skips_missing=accepted == "skip-missing", allowed=(accepted,))
+
+
+def test_a_job_of_an_earlier_release_keeps_all_that_it_has_accepted() -> None:
+    require_complete("".join(LOSSES.values()), skips_missing=True)
+
+
+@pytest.mark.parametrize(
+    ("code", "program", "is_rejected"),
+    [
+        ("os.system('pandoc a.md')", "pandoc", True),
+        ("# pandoc\nimport pypandoc", "pandoc", False),
+        ("os.system('clear')", "clear", False),
+        ("os.system('cls')", "cls", False),
+    ],
+)
+def test_a_program_that_did_not_start_counts_if_the_user_has_it_and_names_it(monkeypatch, code, program, is_rejected):
+    monkeypatch.setattr(shutil, "which", lambda name: None if name == "cls" else f"/opt/{name}")
+    Path("report.py").write_text(code)
+    with pytest.raises(UnsentFiles, match="needs pandoc") if is_rejected else nullcontext():
+        require_complete(f"programs\0/usr/bin/{program}\0", allowed=())
 
 
 def test_a_file_that_the_user_lacks_too_is_not_missed() -> None:

@@ -178,7 +178,7 @@ def copy(
     public
         Confirm that anyone may read what you put into the copy of a public job.
     skip_missing
-        Accept the result even if the script looked for files that the copy does not have, or for the network.
+        Accept the result even if the script looked for files that the copy does not have.
     """
     from quorate.client.job_forms import shell_words
     from quorate.client.teams.job_copies import CopyChanges, copy_of
@@ -235,8 +235,9 @@ async def _wait_and_report(client: Client, original: str, job: str, output: Outp
         error.fix = f"see quorate logs {short(job)}" if log else ""
         raise error
     origin = client.origin_of(job)
-    fix = f"copy it again with --file for each file, or accept the result: quorate result {short(job)} --skip-missing"
-    if lack := RunRecord(origin, result.elements()).lack_error(fix):
+    record = RunRecord(origin, result.elements())
+    accept = f"quorate result {short(job)} {record.name_acceptance().for_command_line()}"
+    if lack := record.lack_error(f"copy it again with --file for each file, or accept the result: {accept}"):
         raise lack
     lacked = RunRecord(origin and structs.replace(origin, skips_missing=False), result.elements()).lacked()
     if not output.json:

@@ -39,7 +39,7 @@ from quorate.client.each.results_index import IndexRow, write_index
 from quorate.client.each.run_work import RunWork
 from quorate.client.each.sweep_runs import refuse_placeholders_in_code
 from quorate.client.functions.map_progress import MapProgress
-from quorate.client.records.draft_origin import image_as_data
+from quorate.client.records.draft_origin import ONCE_SKIPPED, image_as_data
 from quorate.client.results.remarks import summarize_remarks
 from quorate.execute.native.array_elements import SEED_VARIABLE
 from quorate.files.file_formatting import some
@@ -170,6 +170,8 @@ def draft_each(
     asked = request
     if stored:  # a batch goes on with the data sets that it began with
         request = dataclasses.replace(request, allow=(*request.allow, OLD_DATA), user_variables=stored.variables)
+    if stored and stored.guesses_entrypoint and options.skip_missing:  # and with what its release has accepted
+        request = dataclasses.replace(request, allow=(*request.allow, *ONCE_SKIPPED))
     if is_script and stored and request.needed == "ask":
         request = dataclasses.replace(request, needed="send")
     if runs[0].sweep and not is_script and request.needed == "send":  # here it only covers the runs' own files

@@ -17,7 +17,6 @@ from quorate.cli.options.job_options import ResultOptions
 from quorate.cli.terminal import render
 from quorate.cli.terminal.default_names import RECEIPT, read_signed_job, require_same_subject
 from quorate.cli.terminal.output_files import require_place, write_whole
-from quorate.client.records.draft_origin import accept_any_run
 from quorate.client.user_text.user_warnings import build_refutation_field, warn_if_refuted
 
 if TYPE_CHECKING:
@@ -27,17 +26,18 @@ if TYPE_CHECKING:
     from quorate.model.outcome import Receipt
     from quorate.model.responses.views import JobView
 
-SKIP_HELP = (
-    "Accept the result even if the script tried and failed to use the network, or files that you have but did not send."
-)
+Loss = Literal["known-seed", "lost-files", "missing-packages", "no-network", "unsent-variables"]
 
 
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
 class LaterResultOptions(ResultOptions):
-    """The options of `quorate result`. A command that starts a job has --skip-missing among the job's options."""
+    """The options of `quorate result`. A command that starts a job has the first two among the job's options."""
 
-    skip_missing: Annotated[bool, Parameter(help=SKIP_HELP)] = False
+    skip_missing: bool = False
+    """Accept the result even if the script looked for files that you have but did not send."""
+    allow: tuple[Loss, ...] = ()
+    """Accept the result in spite of this, as for `quorate run`. Repeatable."""
     partial: bool = False
     """For a chain that has not ended: save its last agreed state in segment-N/, below unfinished-ID/ or --out."""
 
@@ -119,7 +119,7 @@ def result(
         from quorate.cli.hosts import following
 
         if sealed or result_options != LaterResultOptions(out=result_options.out):
-            message = "a run with --on or --slurm takes none of --sealed, --exit-code and --skip-missing here"
+            message = "a run with --on or --slurm takes none of --sealed, --exit-code, --skip-missing and --allow here"
             raise errors.ContradictoryOptions(message, field="job", fix="omit that option")
         return following.save_result(ticket, result_options.out, is_json=output.json)
     if (job or not (sealed or privacy)) and (batch := batch_named(job)):
@@ -129,7 +129,7 @@ def result(
         if batch.read_order().checkpoint_exit_code:
             from quorate.cli.jobs.chain_results import show_result
 
-            if sealed or privacy or result_options.skip_missing:
+            if sealed or privacy or result_options.skip_missing or result_options.allow:
                 message = "the result of a chain takes no other options than --out, --partial, --exit-code and --json"
                 raise errors.ContradictoryOptions(message, field="job", fix="omit that option")
             return show_result(
@@ -151,7 +151,7 @@ def result(
     if result_options.partial:
         raise errors.ContradictoryOptions("--partial needs a chain", field="partial", fix="pass the id of a chain")
     if sealed and (decrypt or result_options != LATER_AS_USUAL):
-        message = "--sealed cannot be used with --out, --exit-code, --skip-missing or --decrypt"
+        message = "--sealed cannot be used with --out, --exit-code, --skip-missing, --allow or --decrypt"
         raise errors.ContradictoryOptions(message, field="sealed", fix="omit --sealed")
     where = _choose_destination(result_options)
 
@@ -175,12 +175,11 @@ def _choose_destination(options: LaterResultOptions) -> Destination:
     from quorate.cli.jobs.result_output import destination
 
     where = destination(options.out)._replace(exit_code=options.exit_code)
-    if options.skip_missing:
-        return where._replace(review=lambda record, parts: record.require_complete(accept_any_run))
-    return where._replace(review=lambda record, parts: _require_complete(record))
+    return where._replace(review=lambda record, parts: _require_complete(record, options))
 
 
-def _require_complete(record: RunRecord) -> None:
+def _require_complete(record: RunRecord, options: LaterResultOptions) -> None:
+    record.accept(options.allow, skips_missing=options.skip_missing)
     record.require_complete(None)
     if error := record.lack_error("start it again with what it lacked, or accept the result: add --skip-missing"):
         raise error

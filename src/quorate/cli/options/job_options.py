@@ -265,7 +265,7 @@ class JobOptions(TableOptions):
     send_needed: Annotated[bool, Parameter(group=WHAT), replace(FOR_SCRIPTS, excludes=("skip_missing",))] = False
     """Send the files in the current directory that the script needs, without asking."""
     skip_missing: Annotated[bool, Parameter(group=WHAT), FOR_SCRIPTS] = False
-    """Run the script even if it looks for the network, or for files that you did not send."""
+    """Run the script even if it looks for files that you did not send."""
     fetch: Annotated[bool, Parameter(group=WHAT), FOR_FETCHING] = False
     """Download on this machine, without credentials, what the script tries to download, and run it again with the
     responses."""
@@ -339,7 +339,8 @@ class JobOptions(TableOptions):
     decimal places that follow from the data. known-seed: secrets, or noise over withheld data, come from a seed that
     others know. old-data: a data set whose files you have changed since you added it. unsent-variables: the script
     does not get a variable that it reads and that you have set. no-network: the script tries in vain to reach the
-    network. lost-files: the program leaves what a result cannot contain, such as a pipe. Repeatable."""
+    network. missing-packages: it lacks a package or a program, and goes on. lost-files: the program leaves what a
+    result cannot contain, such as a pipe. Repeatable."""
     measurement: Annotated[tuple[str, ...], Parameter(group=CHECKED), Scope(PROVIDERS & ~Mode.MODEL)] = ()
     """With --privacy enclave: use only SEV-SNP or TDX machines with this launch measurement, in hex. Repeatable. This
     has never run on real hardware, so it needs --allow untested-enclave."""

@@ -183,7 +183,7 @@ class Chain:
         own = self.read_draft()
         fields = {name: getattr(own, name) for name in OWN_FIELDS}
         if own.origin and terms.origin:
-            names = ("skips_missing", "allows_no_network", "unsent_variables")
+            names = ("skips_missing", "allowed", "unsent_variables")
             accepted = {name: getattr(terms.origin, name) for name in names}
             fields["origin"] = msgspec.structs.replace(own.origin, **accepted, chain=self.batch.id)
         draft = dataclasses.replace(terms, **fields, name=own.name, choices=(), named_choices=(), lanes=None)

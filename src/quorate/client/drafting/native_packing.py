@@ -25,6 +25,7 @@ from quorate.execute.native.program import native_program
 from quorate.execute.packages.debian import TEXLIVE, TEXLIVE_YEAR, list_texlive
 from quorate.files.job_paths import name_of
 from quorate.files.user_notes import ImportantNote
+from quorate.model.demands import MISSING_PACKAGES, NO_NETWORK
 from quorate.model.locks.environment_lock import PYTHON_2_VERSION, EnvironmentLock
 from quorate.model.locks.source_lock import SourceLock
 from quorate.model.locks.wheel_lock import WheelLock
@@ -182,7 +183,7 @@ class NativeJob:
         place = surroundings.place
         parts = {**surroundings.parts, **step.parts}
         if step.kind != "function":  # changed settings would stop a function's unfinished map from resuming
-            place |= {"kind": step.kind, "skips_missing": self._request.needed == "skip"}
+            place |= {"kind": step.kind, "skips_missing": self._tolerates_lacks()}
             parts["missed_packages"] = None
             if subtracts_times(own_code(step.path, files)):  # that edition's shim does not record clock reads
                 parts["static_findings"] = [*parts["static_findings"], "clock"]
@@ -303,8 +304,20 @@ class NativeJob:
             file_times=tuple(FileTime(*pair) for pair in file_times),
             observers=observers,
             findings=tuple(parts["static_findings"]),
-            skips_missing=request.needed == "skip",
+            skips_missing=self._tolerates_lacks(),
         )
+
+    def _tolerates_lacks(self) -> bool:
+        """Return whether a step may succeed although it has lacked something. The job has one switch for all kinds, so
+        `RunRecord` then rejects those that the user has not named.
+
+        The switch is part of a run's name in a batch. So NO_NETWORK sets it only where it must: a command would fail at
+        the attempt, and a bundle tells its readers by it.
+        """
+        request = self._request
+        needs_switch = request.is_project or any(step.start is None for step in self._steps)
+        is_offline = NO_NETWORK in request.allow and needs_switch
+        return request.needed == "skip" or MISSING_PACKAGES in request.allow or is_offline
 
     def _list_file_times(self) -> list[tuple[str, int]]:
         request = self._request

@@ -24,7 +24,7 @@ from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
 from quorate.files.user_notes import ImportantNote
 from quorate.guest.starter import SENT_DOWNLOADS
-from quorate.model.demands import KNOWN_SEED, LOST_FILES, NO_NETWORK
+from quorate.model.demands import KNOWN_SEED, NO_NETWORK
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.runs.workspace import PACKAGES, Workspace
 from quorate.scripts.file_consent import Need, missed_modules_error, with_needs
@@ -84,8 +84,7 @@ def origin_of(request: RunRequest, workspace: Workspace, steps: Sequence[JobStep
         seed_kind=_classify_seed(request),
         skips_missing=request.needed == "skip",
         sites=tuple(map(os.fsencode, _find_sites(request, steps[0]))) if steps else (),
-        allows_no_network=NO_NETWORK in request.allow,
-        allows_lost_files=LOST_FILES in request.allow,
+        allowed=tuple(request.allow),
         unsent_variables=tuple(list_unsent_variables(request)) if steps else (),
         seen_modules=tuple(sorted(seen - set(request.modules))),
     )
@@ -235,9 +234,7 @@ def with_downloads(request: RunRequest, script: str, attempts: Sequence[Unsent],
 
 
 def _name_acceptance(request: RunRequest) -> str:
-    """Return the option that accepts a run without the network. A bundle can record only --skip-missing for readers."""
-    if request.is_project and not request.fetch:
-        return "--skip-missing" if request.command_with else "skip_missing=True"
+    """Return the option that accepts a run without the network."""
     return f"--allow {NO_NETWORK}" if request.command_with else f"allow=[{NO_NETWORK!r}]"
 
 

@@ -21,7 +21,10 @@ from quorate.guest.chunks import ENDS
 POLL_S = 0.2
 RUNS_PER_POLL_S = 20_000
 """Each poll reads the state of every run, so a large map is polled less often."""
-LIST_FILES = "list all that it reads in files= or dirs=, or pass skip_missing=True, and start it again"
+LIST_FILES = (
+    "list all that it reads in files= or dirs=, and start it again; to do without files, pass skip_missing=True, and "
+    "without the network or a package, allow=['no-network'] or allow=['missing-packages']"
+)
 
 
 def list_jobs(batch: Batch) -> list[str]:

@@ -9,11 +9,14 @@ from typing import Literal, NamedTuple, TypeAlias
 import msgspec
 
 from quorate.files.job_paths import JobFolders
+from quorate.model.demands import LOST_FILES, MISSING_PACKAGES, NO_NETWORK
 
 ORIGIN_BYTES_MAX = 2**25
 ARGUMENTS_CHARACTERS_MAX = 1_000
 SeedKind: TypeAlias = Literal["known", "derived", "fresh"]
 """fresh: secret. derived: others can compute it, so a run that draws secrets fails. known: the user allows that."""
+ONCE_SKIPPED = (NO_NETWORK, MISSING_PACKAGES, LOST_FILES)
+"""The losses besides files that --skip-missing accepted up to release 0.8.0."""
 
 
 class PulledImage(msgspec.Struct, frozen=True, kw_only=True):
@@ -79,12 +82,10 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
     NAME" or "program NAME") that show a need for it."""
     unchecked_imports: tuple[str, ...] = ()
     """The modules that the steps always import. Set if the job copies a whole environment, which may lack them."""
-    allows_no_network: bool = False
-    """Whether the result counts even if the script has tried to reach the network."""
+    allowed: tuple[str, ...] | None = None
+    """The words of --allow. None if 0.8.0 or an earlier release has stored this."""
     foreign: tuple[str, ...] | None = None
     """For a job with a tree: the files in `sent` that may not be those of the same names in `folder`."""
-    allows_lost_files: bool = False
-    """Whether the result counts even if the run has left something that it cannot contain."""
     unsent_variables: tuple[str, ...] = ()
     """The names of the user's variables that the script must not look for."""
     image: PulledImage | None = None
@@ -95,6 +96,12 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def is_native(self) -> bool:
         return self.packages is not None
+
+    def list_allowed(self) -> tuple[str, ...]:
+        """Return the words of --allow for the losses with which the result still counts."""
+        if self.allowed is None:
+            return ONCE_SKIPPED if self.skips_missing else ()
+        return self.allowed
 
     def runtime_as_data(self) -> dict[str, object]:
         return {"runtime": "native", "packages": self.packages} if self.is_native else image_as_data(self.image)
@@ -129,7 +136,3 @@ class Unsent(NamedTuple):
 
 OnUnsent: TypeAlias = Callable[[Sequence[Unsent]], None]
 """A handler for what a run lacked. It raises an error unless the result is acceptable anyway."""
-
-
-def accept_any_run(unsent: Sequence[Unsent]) -> None:
-    """Do nothing. This is the `OnUnsent` handler for a user who accepts any result."""

@@ -15,11 +15,14 @@ import sys
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from fnmatch import fnmatchcase
+from functools import cached_property
 from itertools import islice
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from quorate.client.records.clock_and_seed_check import UNSEEDED_DRAWS, list_notes, require_sound_run
-from quorate.client.records.draft_origin import OnUnsent, Origin, Unsent, accept_any_run
+from quorate.client.records.draft_origin import OnUnsent, Origin, Unsent
 from quorate.client.records.network_attempts import describe_attempts, list_attempts, stored_result_error
 from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import FileContent, LargeContent, list_contents
@@ -36,8 +39,9 @@ from quorate.files.disk_names import DiskNames
 from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import JobFolders, name_of
 from quorate.files.operating_system import IS_WINDOWS, is_remote_path, normal_path, relative_path, with_slashes
+from quorate.files.recorded_texts import list_recorded_texts
 from quorate.files.user_notes import ReaderNote, note_unsent_variables
-from quorate.model.demands import NO_NETWORK, UNSENT_VARIABLES
+from quorate.model.demands import KNOWN_SEED, LOST_FILES, MISSING_PACKAGES, NO_NETWORK, UNSENT_VARIABLES
 from quorate.model.runs.workspace import FILES_MAX
 from quorate.scripts.excluded_files import Sieve
 from quorate.scripts.file_consent import OPTIONS_MAX, missed_modules_error
@@ -58,6 +62,13 @@ NEVER_LACKED = re.compile(f"{_ALWAYS_SOUGHT.pattern}|^{_TEMPORARY.pattern}|^$")
 """Matches the relative paths that say nothing about the user's files. The SDKs get this pattern too."""
 _IN_EVERY_PYTHON = ("pip", "pkg_resources", "setuptools")
 """Packages that old libraries import without declaring them as dependencies."""
+_DISPENSABLE_PROGRAMS = frozenset(
+    {
+        *("clear", "reset", "stty", "tput", "notify-send", "open", "say", "xdg-open"),  # the terminal and the desktop
+        *("free", "git", "hostname", "lscpu", "nvidia-smi", "ps", "uptime"),  # facts that a script logs if it can
+        *("curl", "wget"),  # these count as attempts to reach the network
+    }
+)
 NOTES = {
     "start_method": "a worker may see other values of your globals than here; multiprocessing.set_start_method decides",
     "orphans": ReaderNote(
@@ -79,6 +90,7 @@ class RunRecord:
     def __init__(self, origin: Origin | None, parts: Sequence[Element], *, is_one_of_many: bool = False) -> None:
         self._origin = origin
         self._is_one_of_many = is_one_of_many
+        self._is_reopened = False
         self._parts = parts
         self._texts = dict[str, dict[str, None]]()
         self._sent = set(origin.sent) if origin else set()
@@ -97,39 +109,86 @@ class RunRecord:
         for name in sorted({*map(name_of, made - self._sent)} - {*self._of("copied")}):
             self._texts.setdefault("missing", {})[name] = None
 
+    def accept(self, words: Sequence[str], *, skips_missing: bool) -> None:
+        """Accept further losses, as a user does who asks for a stored result. `words` are those of --allow."""
+        self._is_reopened = True
+        if origin := self._origin:
+            self._origin = replace(
+                origin,
+                allowed=(*origin.list_allowed(), *words),
+                skips_missing=origin.skips_missing or skips_missing,
+                seed_kind="known" if KNOWN_SEED in words else origin.seed_kind,
+            )
+
+    def _allows(self, word: str) -> bool:
+        return self._origin is not None and word in self._origin.list_allowed()
+
     def unsent(self) -> list[Unsent]:
         """Return the files, directories or modules that the job lacked, but that `python` would have found here."""
         origin = self._origin
-        if origin is None or not origin.folder or origin.skips_missing:
+        if origin is None or not origin.folder:
             return []
-        files = sorted(set(islice(self._found_here(origin, self._sought()), FILES_MAX + 1)))
+        sought = [] if origin.skips_missing else self._sought()
+        files = sorted(set(islice(self._found_here(origin, sought), FILES_MAX + 1)))
         return files or self._unsent_modules(origin)  # a user's file shadows a package of the same name
 
     def _unsent_modules(self, origin: Origin) -> list[Unsent]:
+        if self._allows(MISSING_PACKAGES):
+            return []
         environment = Environment([Path(os.fsdecode(site)) for site in origin.sites])
         names = {name for name in self._of("imports") if re.fullmatch(r"[a-zA-Z_]\w{0,99}", name)}
         names -= {*origin.seen_modules, *sys.stdlib_module_names, "quorate"}
         return [Unsent("", name, is_module=True) for name in sorted(names) if environment.place_of(name)]
 
     def require_complete(self, on_unsent: OnUnsent | None) -> None:
-        """Raise UnsentFiles if the job lacked files or the network, or call `on_unsent` instead if it is given. Unless
-        that is `accept_any_run`, also raise BadScript for problems with the clock, the seed or absolute paths."""
-        if on_unsent is not accept_any_run:
-            self._refuse_windows_paths()
+        """Raise UnsentFiles if the job lacked something that the user has not accepted. If `on_unsent` is given, it
+        handles what another run could have. Raise BadScript for problems with the clock, the seed or paths."""
+        self._refuse_windows_paths()
         self._require_variables(on_unsent)  # first, because a variable may name the files
         self._require_files(on_unsent)  # before the network, because a script may download only what it does not find
         if on_unsent and (tools := self.lacked_tools()):
             on_unsent(tools)
         if (attempts := self.unreached()) and self._origin:
             if on_unsent is None:
-                way = f"add --allow {NO_NETWORK}" if self._is_one_of_many else self._describe_acceptance()
-                raise stored_result_error(self._origin.script, attempts, way)
+                raise stored_result_error(self._origin.script, attempts, self._describe_acceptance(NO_NETWORK))
             on_unsent(attempts)
-        if on_unsent is not accept_any_run:
-            require_sound_run(self._texts, self._origin)
-            self._require_own_paths()
-            if on_unsent and (names := self._list_unopened()) and all(part.ok for part in self._parts):
-                on_unsent([Unsent("", name, tool="unopened") for name in names])
+        if (ignored := self._list_ignored_tools()) and self._origin:
+            message = f"{self._origin.script} needs {some(ignored)}, which the job did not have, and went on without"
+            way = "list the package in requirements.txt or environment.yml, or accept the result with "
+            raise UnsentFiles(message, fix=Fix(way, Options(allow=[MISSING_PACKAGES])))
+        require_sound_run(self._texts, self._origin)
+        self._require_own_paths()
+        if on_unsent and (names := self._list_unopened()) and all(part.ok for part in self._parts):
+            on_unsent([Unsent("", name, tool="unopened") for name in names])
+
+    def _list_ignored_tools(self) -> list[str]:
+        """Return the packages and programs for lack of which a process has failed, in a run that has succeeded.
+
+        A program counts if it would have started here and the user's code names it. Libraries try many in vain.
+        """
+        if not (self._origin and self._origin.folder) or self._allows(MISSING_PACKAGES):
+            return []
+        if not any(map(self._of, ("python_packages", "r_packages", "programs"))):
+            return []
+        records = {part.record for part in self._parts if part.ok}
+
+        def list_texts(*kinds: str) -> set[str]:
+            return {text for record in records for kind in kinds for text in list_recorded_texts(record, kind)}
+
+        programs = {os.path.basename(path) for path in list_texts("programs").intersection(self._of("programs"))}
+        installed = filter(shutil.which, programs - _DISPENSABLE_PROGRAMS)
+        return sorted({*list_texts("python_packages", "r_packages"), *filter(self._is_in_code, installed)})
+
+    def _is_in_code(self, text: str) -> bool:
+        """Return whether the code that was sent has `text` as a word outside its comment lines."""
+        return bool(re.search(rf"(?m)^(?!\s*#).*(?<![\w.-]){re.escape(text)}(?![\w-])", self._own_code))
+
+    @cached_property
+    def _own_code(self) -> str:
+        from quorate.scripts.steps.named_files import is_code  # slow import
+
+        places = [Path(self._folder, name_of(path)) for path in sorted(self._sent)]
+        return "\n".join(one.read_text("utf-8", "replace") for one in places if is_code(one) and one.is_file())
 
     def compiler_warnings(self) -> list[str]:
         return list(list_compiler_warnings(self._of))
@@ -138,7 +197,7 @@ class RunRecord:
         """Return the programs and packages that the run looked for, and that a rerun could have. Those that the user
         has installed always count, and the others only if the run failed."""
         origin = self._origin
-        if not (origin and origin.is_native) or origin.skips_missing:
+        if not (origin and origin.is_native) or self._allows(MISSING_PACKAGES):
             return []
         installed = [Unsent("", name, tool="package") for name in self._list_lacked_packages()]
         installed += [Unsent("", name + OPTIONAL_MARK, tool="r_package") for name in self._list_probed_r_packages()]
@@ -149,7 +208,8 @@ class RunRecord:
         else:
             sought = self._list_programs()
         names = {os.path.basename(path).rpartition("linux-gnu-")[2] for path in sought}
-        if all(part.ok for part in self._parts):  # scripts often draw different figures without LaTeX
+        if all(part.ok for part in self._parts) and not self._list_ignored_tools():
+            # Scripts often draw different figures without LaTeX.
             of_latex = filter(shutil.which, sorted(names & LATEX_PROGRAMS))
             installed += [Unsent("", name, tool="program") for name in of_latex]
             return [one._replace(is_probe=True) for one in installed]
@@ -228,15 +288,16 @@ class RunRecord:
 
     def unreached(self) -> list[Unsent]:
         """Return what the run tried to reach over the network, unless the user has accepted that."""
-        origin = self._origin
-        return list_attempts(self._of) if origin and not (origin.skips_missing or origin.allows_no_network) else []
+        return list_attempts(self._of) if self._origin and not self._allows(NO_NETWORK) else []
 
     def _require_variables(self, on_unsent: OnUnsent | None) -> None:
         origin = self._origin
-        if not origin or not (names := sorted({*self._of("variables")}.intersection(origin.unsent_variables))):
+        if not origin or self._allows(UNSENT_VARIABLES):
+            return
+        if not (names := sorted({*self._of("variables")}.intersection(origin.unsent_variables))):
             return
         if on_unsent is None:
-            fix = Fix("start it again with ", Options(env=names), ", or with ", Options(allow=[UNSENT_VARIABLES]))
+            fix = Fix("start it again with ", Options(env=names), f", or {self._describe_acceptance(UNSENT_VARIABLES)}")
             raise describe_unsent(origin.script, names, fix)
         on_unsent([Unsent("", name, is_variable=True) for name in names])
 
@@ -257,12 +318,14 @@ class RunRecord:
         options = "--send-needed" if sources[OPTIONS_MAX:] else printable(options)
         raise UnsentFiles(message, fix=f"start it again with {options}, or {self._describe_acceptance()}")
 
-    def _describe_acceptance(self) -> str:
-        """Return how to accept an incomplete run. `result` would accept one job, and continue no chain or batch."""
+    def _describe_acceptance(self, word: str = "") -> str:
+        """Return how to accept a run with the loss that --allow calls `word`, or else with missing files. `result`
+        would accept one job, and continue no chain or batch."""
+        option = f"--allow {word}" if word else "--skip-missing"
         if self._is_one_of_many:
-            return "run it without them: add --skip-missing"
-        is_segment = self._origin and self._origin.chain
-        return f"accept the result as it is: {'add' if is_segment else 'quorate result'} --skip-missing"
+            return f"run it without {'that' if word else 'them'}: add {option}"
+        is_same_command = self._is_reopened or (self._origin and self._origin.chain)
+        return f"accept the result as it is: {'add' if is_same_command else 'quorate result'} {option}"
 
     def notes(self, *, in_python: bool = False) -> list[str]:
         """Return the notes that the user should see with an accepted result."""
@@ -403,6 +466,12 @@ class RunRecord:
         paths += [pattern for pattern in patterns if not any(_may_list(pattern, name) for name in names)]
         return [path for path in paths if not NEVER_LACKED.search(path)]
 
+    def name_acceptance(self) -> Options:
+        """Return the options of `quorate result` that accept what `lacked` returns."""
+        attempts = self.unreached()
+        names = ["skip_missing"] if len(self.lacked()) > len(attempts) else []
+        return Options(*names, allow=[NO_NETWORK] if attempts else [])
+
     def lack_error(self, fix: str) -> UnsentFiles | None:
         """Return the error for a run that succeeded without something that it looked for. The user of an uploaded or
         copied job must say whether that matters, since no directory here shows which files exist."""
@@ -455,8 +524,7 @@ class RunRecord:
 
     def list_unaccepted_losses(self) -> list[str]:
         """Return what the runs have left and their results cannot contain, unless the user has accepted that."""
-        is_allowed = self._origin and self._origin.allows_lost_files
-        return [] if is_allowed else [name for part in self._parts for name in list_lost(part)]
+        return [] if self._allows(LOST_FILES) else [name for part in self._parts for name in list_lost(part)]
 
     def is_executed_notebook(self, path: str) -> bool:
         """Return whether this result file is the notebook that ran, which Jupyter saves under another name too."""

@@ -247,9 +247,9 @@ def check_network_attempts(recipe: Recipe, published: Element, again: Element, *
     text = f"the script {describe_attempts(attempts)}"
     if not is_changed:
         return [text]
-    # Only a bundle with a receipt records the addresses. Other bundles record only whether --skip-missing was set.
+    # Only a bundle with a receipt records the addresses. Other bundles record only whether a lack was accepted.
     if not published.record and _read_surroundings(recipe)[2]:
-        return [f"{text}; the author has accepted failed connections with --skip-missing"]
+        return [f"{text}; the author has accepted failed connections"]
     raise unreached_error("the script", new, "create a new bundle with quorate run --fetch --bundle FILE")
 
 

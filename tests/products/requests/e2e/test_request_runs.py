@@ -124,7 +124,7 @@ def test_downloads_are_refused_at_both_ends(owner, monkeypatch):
     refuse(owner(*NEW), "may not download")
     assert not Path("request.zip").exists()
     monkeypatch.setattr(making, "refuse_downloads", lambda result: None)
-    succeed(owner(*NEW, "--skip-missing"))
+    succeed(owner(*NEW, "--allow", "no-network"))
     refuse(owner(*RUN), "may not download")
     assert list_held() == []
 
