@@ -81,6 +81,8 @@ class ScriptVariants(NamedTuple):
     packing: Packing = Packing(())
     is_chosen: bool = False
     native_loss: str = ""
+    may_measure_time: bool = False
+    """Such a script runs natively if it can. Only there is the real clock, and the check for false durations."""
 
     @contextmanager
     def explaining_failure(self) -> Iterator[None]:

@@ -43,7 +43,9 @@ MISSING_PACKAGES = "missing-packages"
 """With this word, the result of a script counts although it has lacked a package or a program."""
 LOST_FILES = "lost-files"
 """With this word, a run counts although it has left something that a result cannot contain, such as a pipe."""
-SCRIPT_WORDS = (KNOWN_SEED, OLD_DATA, UNSENT_VARIABLES, NO_NETWORK, MISSING_PACKAGES, LOST_FILES)
+SIMULATED_CLOCK = "simulated-clock"
+"""With this word, a run counts although its result depends on a clock that leaves out the time of computing."""
+SCRIPT_WORDS = (SIMULATED_CLOCK, KNOWN_SEED, OLD_DATA, UNSENT_VARIABLES, NO_NETWORK, MISSING_PACKAGES, LOST_FILES)
 """The words for `allow` that concern a script wherever it runs."""
 CLIENT_WORDS = (CUT_TEXT, RAY, DATA_RANGE, *SCRIPT_WORDS)
 """The words for `allow` that only the client acts on. They enter neither a signed job nor a draft's fingerprint."""

@@ -14,6 +14,7 @@ from quorate.model.contracts.stark import StarkStatement
 from quorate.model.enclave import MemberEvidence
 from quorate.model.network import Genesis
 from quorate.model.program import ShownProgram
+from quorate.model.protocols import Since
 from quorate.model.runs.trap import RunStatus
 from quorate.model.serialization.codec import Part, Value
 from quorate.model.signing.identity import KeyBundle
@@ -56,6 +57,8 @@ class Outcome(Value, frozen=True, tag="outcome"):
     evidence: Annotated[tuple[MemberEvidence, ...], Many]
     paid_micro: Micro
     settlement: Annotated[bytes, msgspec.Meta(max_length=DIGEST_BYTES)]
+    cpu_ms: Annotated[Count, Since(16)] = 0
+    """The median of the agreeing members' processor time, rounded up."""
 
     @property
     def accepted(self) -> Vote:

@@ -136,6 +136,9 @@ def read_run(job: JobParts, large_inputs: Sequence[InputFile] = ()) -> RecipeRun
         runtime = WasmRuntime(core.program.digest.hex(), *split_starter(first))
     elif is_native and entry_has_starter(core.program.entry):
         settings = settings_of(given.workspace)
+        if settings.has_real_clock:
+            message = "this job had the real clock, so no rerun would be the same"
+            raise InvalidField(message, field="job", fix="run it again without --proof trust")
         edition = " ".join(core.program.entry.split()[:2])
         runtime = describe_native_runtime(edition, lock_of(job.module), settings, frozenset())
         clock_ms = settings.clock_ms or clock_ms

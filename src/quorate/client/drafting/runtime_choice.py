@@ -90,7 +90,7 @@ class RuntimeChoice:
         self.why_not = _find_drawback(self._draft)
         if lanes.native_loss:
             await self._reject_forced_switch()
-        if self.why_not or not lanes.prefers_native:
+        if self.why_not or not (lanes.prefers_native or (lanes.may_measure_time and not lanes.native_loss)):
             with suppress(UserError, WorldError):
                 if await self._count((packing := await _pack(lanes.webassembly)).choices):
                     return packing

@@ -27,7 +27,7 @@ from quorate.scripts.languages.python.script import ReadScript, packed_for
 from quorate.scripts.languages.python.starter import describe_current_starter, starter_file
 from quorate.scripts.languages.table import COMMAND_TYPES
 from quorate.scripts.request import RunRequest, find_large_demand
-from quorate.scripts.settings.host_settings import JobSurroundings, runs_until_deadline
+from quorate.scripts.settings.host_settings import JobSurroundings, may_measure_time, runs_until_deadline
 from quorate.scripts.steps.job_step import JobStep
 
 Surroundings = Callable[[RunRequest, bool], JobSurroundings]
@@ -125,6 +125,7 @@ def prepare_runtimes(
         forced_by=forced_by,
         is_anonymous=request.anonymous,
         native_loss="" if is_native_better or first.read is None else _native_loss(first.read),
+        may_measure_time=first.read is not None and may_measure_time(first.read.code),
     )
 
 

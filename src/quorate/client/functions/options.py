@@ -152,6 +152,7 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
             seed=self.seed,
             allow=self.allow,
             takes_variables=self.here,
+            has_real_clock=self.here or self.proof == "trust",
             versions=version_options(self.as_of, self.nearest_versions, packages_from, Path(program).parent),
             public=self.public,
             limits=self.limits,

@@ -499,7 +499,9 @@ def describe_execution(
     ends: tuple[RunEnd | Execution, ...] = execution.ends or (execution,)
     source = RunFolderSource(folder.path, owner=folder) if folder else NO_SOURCE
     elements = tuple(
-        element_of(place, str(end.status), end.exit_code, end.output, end.files, source)
+        replace(
+            element_of(place, str(end.status), end.exit_code, end.output, end.files, source), cpu_ms=execution.cpu_ms
+        )
         for place, end in enumerate(ends)
     )
     logs = tuple(end.log for end in ends)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 
@@ -10,10 +11,9 @@ from quorate.client.results.array_elements import Element
 from quorate.errors import BadScript, Fix, Options
 from quorate.files.file_formatting import some
 from quorate.files.recorded_texts import list_recorded_texts
-from quorate.files.user_notes import ImportantNote, ReaderNote
-from quorate.model.demands import KNOWN_SEED
+from quorate.files.user_notes import ReaderNote
+from quorate.model.demands import KNOWN_SEED, SIMULATED_CLOCK
 
-_CLOCK = "the clock, which is simulated: durations are not real, and names or seeds from it may repeat"
 _DRAWS = "the script drew random numbers without a seed, so a run without Quorate draws others"
 UNSEEDED_DRAWS = ReaderNote(_DRAWS, _DRAWS)
 """This is only for readers, because for the author each run draws other numbers, as it does without Quorate."""
@@ -22,19 +22,34 @@ Recorded = Mapping[str, Collection[str]]
 """The entries of a run's record, by kind."""
 
 
-def require_sound_run(recorded: Recorded, origin: Origin | None) -> None:
-    """Raise BadScript if the run overwrote a file named by the time (a job's simulated clock can repeat a name), or
-    drew secret numbers from a seed that others know or can guess."""
+def require_sound_run(recorded: Recorded, origin: Origin | None, parts: Sequence[Element], acceptance: str) -> None:
+    """Raise BadScript if the simulated clock has falsified the result, or if the run drew secret numbers from a seed
+    that others know or can guess. `acceptance` says how to accept the former."""
     if origin is None:
         return
-    if (names := _overwritten(recorded)) and not origin.skips_missing:
-        message = (
-            f"the script overwrote its own {some(names)}, which is named by the time; computing takes no time in a job"
-        )
-        fix = "put the seconds or a counter into the name, or run it with --skip-missing if nothing is lost"
-        raise BadScript(message, field=origin.script, fix=fix)
+    if SIMULATED_CLOCK not in origin.list_allowed() and (fault := _find_clock_fault(recorded, parts)):
+        cause, fix = fault
+        message = f"the script {cause}, but a checked job's clock leaves out the time of computing"
+        uncompared = "" if origin.is_project else " or run it with --here or --proof trust, which have the real clock;"
+        raise BadScript(message, field=origin.script, fix=f"{fix};{uncompared} or {acceptance}")
     if "secret" in recorded and origin.seed_kind == "derived":
         raise describe_known_seed("the script drew secret random numbers", origin.script)
+
+
+def _find_clock_fault(recorded: Recorded, parts: Sequence[Element]) -> tuple[str, str] | None:
+    """Return what the script has done that needs true time, and how to do without."""
+    if names := _overwritten(recorded):
+        cause = f"overwrote its own {some(names)}, which is named by the time"
+        return cause, "put the seconds or a counter into the name"
+    # Waits do move the clock. So a span is about right if all the computing of the run would have fitted into it.
+    cpu_ms = max((part.cpu_ms for part in parts), default=0)
+    for kind, cause, fix in (
+        ("timeouts", "gave Optuna a timeout", "pass n_trials without a timeout"),
+        ("durations", "measured a duration", "remove the measurement"),
+    ):
+        if any(not re.fullmatch(r"[0-9]{1,15}", text) or int(text) <= cpu_ms for text in recorded.get(kind, ())):
+            return cause, fix
+    return None
 
 
 def describe_known_seed(cause: str, field: str) -> BadScript:
@@ -47,19 +62,12 @@ def describe_known_seed(cause: str, field: str) -> BadScript:
 def list_notes(recorded: Recorded, parts: Sequence[Element]) -> list[str]:
     """Return the notes about the clock that the user should see with an accepted result."""
     lines: list[str] = []
-    if names := _overwritten(recorded):
-        lines.append(
-            ImportantNote(f"the script overwrote its own {some(names)}, which is named by the job's simulated time")
-        )
+    if fault := _find_clock_fault(recorded, parts):
+        message = f"the script {fault[0]}, on a simulated clock that leaves out the time of computing"
+        lines.append(ReaderNote(message, message))
     if "clock_seed" in recorded and (count := _count_equal_seeds(parts)) > 1:
         message = f"{count} runs took the same seed from the clock, so they drew the same numbers"
         lines.append(ReaderNote(f"{message}; omit the seed, or derive it from the input", message))
-    elif "clock" in recorded:
-        message = f"the script read {_CLOCK}"
-        lines.append(ReaderNote(message, message))
-    elif programs := sorted(recorded.get("timed_programs", ())):
-        message = f"the compiled code of {some(programs)} can read {_CLOCK}"
-        lines.append(ReaderNote(message, f"compiled code can read {_CLOCK}"))
     return lines
 
 

@@ -9,13 +9,13 @@ from typing import Literal, NamedTuple, TypeAlias
 import msgspec
 
 from quorate.files.job_paths import JobFolders
-from quorate.model.demands import LOST_FILES, MISSING_PACKAGES, NO_NETWORK
+from quorate.model.demands import LOST_FILES, MISSING_PACKAGES, NO_NETWORK, SIMULATED_CLOCK
 
 ORIGIN_BYTES_MAX = 2**25
 ARGUMENTS_CHARACTERS_MAX = 1_000
 SeedKind: TypeAlias = Literal["known", "derived", "fresh"]
 """fresh: secret. derived: others can compute it, so a run that draws secrets fails. known: the user allows that."""
-ONCE_SKIPPED = (NO_NETWORK, MISSING_PACKAGES, LOST_FILES)
+ONCE_SKIPPED = (NO_NETWORK, MISSING_PACKAGES, LOST_FILES, SIMULATED_CLOCK)
 """The losses besides files that --skip-missing accepted up to release 0.8.0."""
 
 

@@ -41,7 +41,14 @@ from quorate.files.job_paths import JobFolders, name_of
 from quorate.files.operating_system import IS_WINDOWS, is_remote_path, normal_path, relative_path, with_slashes
 from quorate.files.recorded_texts import list_recorded_texts
 from quorate.files.user_notes import ReaderNote, note_unsent_variables
-from quorate.model.demands import KNOWN_SEED, LOST_FILES, MISSING_PACKAGES, NO_NETWORK, UNSENT_VARIABLES
+from quorate.model.demands import (
+    KNOWN_SEED,
+    LOST_FILES,
+    MISSING_PACKAGES,
+    NO_NETWORK,
+    SIMULATED_CLOCK,
+    UNSENT_VARIABLES,
+)
 from quorate.model.runs.workspace import FILES_MAX
 from quorate.scripts.excluded_files import Sieve
 from quorate.scripts.file_consent import OPTIONS_MAX, missed_modules_error
@@ -156,7 +163,7 @@ class RunRecord:
             message = f"{self._origin.script} needs {some(ignored)}, which the job did not have, and went on without"
             way = "list the package in requirements.txt or environment.yml, or accept the result with "
             raise UnsentFiles(message, fix=Fix(way, Options(allow=[MISSING_PACKAGES])))
-        require_sound_run(self._texts, self._origin)
+        require_sound_run(self._texts, self._origin, self._parts, self._describe_acceptance(SIMULATED_CLOCK))
         self._require_own_paths()
         if on_unsent and (names := self._list_unopened()) and all(part.ok for part in self._parts):
             on_unsent([Unsent("", name, tool="unopened") for name in names])

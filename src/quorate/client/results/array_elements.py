@@ -69,6 +69,8 @@ class Element:
     unchecked: Unchecked | None = field(repr=False, default=None)
     unmatched: tuple[str, ...] = field(repr=False, default=())
     removed: tuple[str, ...] = field(repr=False, default=())
+    cpu_ms: int = field(repr=False, compare=False, default=0)
+    """The processor time of the whole job that this run is a part of, or 0 if that is not known."""
 
     @property
     def ok(self) -> bool:

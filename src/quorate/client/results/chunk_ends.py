@@ -30,6 +30,7 @@ def runs_of_chunk(chunk: Element, log: bytes, calls: int) -> list[CallRun]:
     if not chunk.ok or ENDS not in chunk.files:
         return [CallRun(replace(chunk, place=0), log)] if calls == 1 else []
     runs = [_run_of(place, *end) for place, end in enumerate(read_ends(chunk, calls))]
+    runs = [CallRun(replace(run.element, cpu_ms=chunk.cpu_ms), run.log) for run in runs]
     # Calls in a shared interpreter have one set of files and one run record. The last successful call gets them.
     last, logged = next((run for run in reversed(runs) if run.element.ok), runs[-1])
     files = {path: content for path, content in chunk.files.items() if path != ENDS} | dict(last.files)

@@ -8,6 +8,7 @@ tries the next. A public result is compared with its plain digest. A *leg* is a 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Mapping
+from dataclasses import replace
 from hmac import compare_digest
 from pathlib import Path
 from typing import Any
@@ -229,7 +230,8 @@ class Result:
 
     def elements(self) -> tuple[Element, ...]:
         """Return the status, the output and the files of each run of an array, in the order of the inputs."""
-        return elements_of(self._any_output(), self._large_source, self.unchecked)
+        elements = elements_of(self._any_output(), self._large_source, self.unchecked)
+        return tuple(replace(element, cpu_ms=self.outcome.cpu_ms) for element in elements)
 
     def call(self) -> CallOutcome:
         """Return the outcome of a contract call, including the function's return value.

@@ -73,6 +73,12 @@ def read_result_tree(record: bytes) -> ResultTree:
         raise MalformedBytes("the result's list of links and directories is not valid", field="result") from None
 
 
+def list_executables(given: InputTree, record: bytes) -> set[str]:
+    """Return the executable files after a run in WASI, which has no modes. Python's starter records each `chmod`."""
+    plain, executable = (list_recorded_texts(record, kind) for kind in ("plain", "executable"))
+    return set(given.executables).difference(plain).union(executable)
+
+
 def describe_result_tree(
     given: InputTree, inputs: Collection[str], left: EntriesLeft, vote_on: tuple[str, ...] = (), folder: str = ""
 ) -> ResultTree:

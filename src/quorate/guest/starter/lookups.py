@@ -197,6 +197,17 @@ def removed(path: "Any", descriptor: int = -1) -> None:
 def moved(source: "Any", target: "Any", *_: "Any") -> None:
     removed(source)
     step("write", placed(target))
+    if placed(source).lstrip("/") in record.get("executable", ()):
+        note("executable", placed(target).lstrip("/"))
+
+
+def changed_mode(path: "Any", mode: int, *_: "Any") -> None:
+    """WASI has no modes, so the engine takes them from the record. There, `shutil.copy` passes on the mode 0."""
+    if mode:
+        place = placed(path).lstrip("/")
+        now, before = ("executable", "plain") if mode & 0o100 else ("plain", "executable")
+        record.get(before, {}).pop(place, None)
+        note(now, place)
 
 
 def connected(database: "Any") -> None:
@@ -277,6 +288,7 @@ EVENTS: "dict[str, Any]" = {
     "pathlib.Path.rglob": lambda folder, pattern: matched("listed", folder, f"**/{pattern}"),
 }
 if not IS_NATIVE:
+    EVENTS["os.chmod"] = changed_mode
     # A runtime may have imported urllib and socket beforehand, and few runs should pay for their adapters.
     EVENTS["urllib.Request"] = lambda *_: part("for_urllib_request").adapt(sys.modules["urllib.request"])
     for event in ("http.client.connect", "ftplib.connect", "smtplib.connect", "poplib.connect", "imaplib.open"):

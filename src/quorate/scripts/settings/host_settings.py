@@ -34,8 +34,8 @@ _MAY_DRAW = rb"urandom|uuid|secrets|networkx|statistics"
 _MAY_FORMAT_TIMES = rb"strftime|date|pandas|logging"
 _COUNTS_CORES = rb"cpu_count|sched_getaffinity"
 _READS_VARIABLES = rb"environ|getenv|expandvars"
-_MEASURES = rb"perf_counter|(process|thread|fit|score)_time|timeit|c?[pP]rofile\.|getrusage|os\.times|monotonic"
-_READS_CLOCK = rb"\b(?:time(?:_ns)?|monotonic|(?:utc)?now)\("
+_MEASURES = r"perf_counter|(process|thread)_time|timeit|c?[pP]rofile\.|getrusage|os\.times|monotonic"
+_READS_CLOCK = r"\b(?:time(?:_ns)?|monotonic|(?:utc)?now)\("
 _HAS_DEADLINE = (
     r"(?m)^\s*(while|if) (?=[^#\n]*[<>])[^#\n]*\b(time|monotonic|perf_counter|process_time)(_ns)?\(\)"
     r"|^\s*while [^#\n]*\bnow\(|\.autorange\("
@@ -43,7 +43,7 @@ _HAS_DEADLINE = (
 _MEETS_TIMEOUTS = rb"except .*Timeout|signal\.(alarm|setitimer)\(|\.(join|wait)\((timeout ?= ?)?\d"
 _SEEDS_FROM_MACHINE = rb"(?m)^[^#\n]*\b(seed|Random(State)?|default_rng)\([^#\n]*\b(time|now|getpid)\(\)"
 _FOLLOWS_LINKS = rb"\.resolve\(|realpath|samefile|is_symlink|islink|readlink"
-_SUBTRACTS = rb"[\w)\]] ?- ?(?!(\w+\.)?timedelta)[a-zA-Z_]"  # a subtraction, except of a timedelta
+_SUBTRACTS = r"[\w)\]] ?- ?(?!(\w+\.)?timedelta)[a-zA-Z_]"  # a subtraction, except of a timedelta
 _ASKS_THE_MACHINE = (
     rb"platform\.(node|uname|platform|processor|release)\(|os\.(uname|getlogin)|getuser\(|gethostname|psutil\."
     rb"|(print\(.*|\{)sys\.(executable|prefix|version)"
@@ -109,9 +109,7 @@ def world_parts(
     """
     contents = {file.path: file.content for file in files}
     is_secret = request.public or request.anonymous
-    # A native run records clock reads, except in the first edition, in which most functions run.
-    is_function = any(path.startswith(PACKAGES) and _is_own_code(path) for path in contents)
-    _warn_of_simulation(request, code, is_clock_observed=is_native and not is_function)
+    _warn_of_simulation(request, code, is_native=is_native)
     if re.search(_FOLLOWS_LINKS, code) and (links := _list_links(request)):
         request.note(f"the symbolic link {some(links)} is sent as a copy, so the job cannot tell where it points")
     parts = _native_parts(request, code, is_secret) if is_native else _zone_part(request, code, is_secret)
@@ -159,22 +157,18 @@ def runs_until_deadline(code: str) -> bool:
     return bool(re.search(_HAS_DEADLINE, code)) and "sleep(" not in code
 
 
-def subtracts_times(code: bytes) -> bool:
-    """Return whether the code seems to measure a duration with the wall clock, for runtimes that cannot observe it."""
-    return len(re.findall(_READS_CLOCK, code)) > 1 and bool(re.search(_SUBTRACTS, code))
+def may_measure_time(code: str) -> bool:
+    """Return whether the code seems to measure a duration."""
+    return bool(re.search(_MEASURES, code) or (re.findall(_READS_CLOCK, code)[1:] and re.search(_SUBTRACTS, code)))
 
 
-def _warn_of_simulation(request: RunRequest, code: bytes, *, is_clock_observed: bool) -> None:
-    if runs_until_deadline(code.decode(errors="replace")):
+def _warn_of_simulation(request: RunRequest, code: bytes, *, is_native: bool) -> None:
+    if is_native and not request.has_real_clock and runs_until_deadline(code.decode(errors="replace")):
         request.note(
             "the job's clock is simulated: a loop that runs until a deadline may take far longer or shorter; count "
             "rounds"
         )
-    elif re.search(_MEASURES, code) or (not is_clock_observed and subtracts_times(code)):
-        request.note(
-            "the job's clock is simulated, so that all providers agree: durations that it measures are not real"
-        )
-    if (seeding := re.search(_SEEDS_FROM_MACHINE, code)) and (seeding[3] == b"getpid" or not is_clock_observed):
+    if (seeding := re.search(_SEEDS_FROM_MACHINE, code)) and (seeding[3] == b"getpid" or not is_native):
         request.note("a seed from a job's clock or process id may be the same in all its runs; omit the seed")
     for note in list_code_differences(request, code):
         request.note(str(note))

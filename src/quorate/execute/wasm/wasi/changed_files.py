@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from quorate.execute.engine import Task
 from quorate.execute.trees.input_trees import list_with_parents
-from quorate.execute.trees.result_trees import EntriesLeft, ResultTree, describe_result_tree, list_left_out
+from quorate.execute.trees.result_trees import EntriesLeft, ResultTree, describe_result_tree, list_executables, list_left_out
 from quorate.execute.trees.segment_symlinks import select_symlinks
 from quorate.execute.wasm.wasi.inodes import FileInode, FolderInode, Inode, LinkInode
 from quorate.execute.wasm.wasi.meter import GuestStopped
@@ -73,7 +73,7 @@ def add_result_tree(tree: FileTree, task: Task, changed: ChangedFiles, printed_b
     entries = dict(_leaves(tree, with_empty=True))
     links = {path: inode for path, inode in entries.items() if isinstance(inode, LinkInode)}
     inputs = {*(file.path for file in files), *(link.path for link in given.symlinks)}
-    executables = set(given.executables)  # WASI has no modes, so a file keeps the one that it had
+    executables = list_executables(given, next((file.content for file in changed.files if file.path == RECORD), b""))
     left = EntriesLeft(
         modes={file.path: file.path in executables for file in changed.files},
         targets={path: inode.target.decode(errors="surrogateescape") for path, inode in links.items()},

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from datetime import UTC, datetime
+from statistics import median_low
 
 from msgspec.structs import replace
 
@@ -79,6 +80,7 @@ def result(state: JobState) -> Outcome:
         raise error_of(state)
     ended, settled = state.current.tally, state.settled
     assert ended is not None
+    claims = (slot.opening.body for slot in state.current.slots if slot.opening and slot.member in ended.agreed)
     return Outcome(
         job=state.job_id,
         agreement=state.agreement_id,
@@ -92,6 +94,7 @@ def result(state: JobState) -> Outcome:
         evidence=tuple(slot.final for slot in state.current.slots if slot.final and slot.member in ended.agreed),
         paid_micro=settled.paid_micro if settled else MicroCredits(0),
         settlement=_payment_id(state),
+        cpu_ms=median_low([body.cpu_bucket_ms for body in claims] or [0]),
     )
 
 
