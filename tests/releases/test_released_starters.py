@@ -15,7 +15,7 @@ from quorate.execute.runtimes import known_starters
 from quorate.execute.runtimes import published as published_module
 from quorate.execute.runtimes.published import published
 from quorate.guest import starter
-from quorate.model.offer import FUNCTIONS_MAX, FunctionOffer, Offer, prices_of
+from quorate.model.offer import CAPABILITIES_MAX, FUNCTIONS_MAX, FunctionOffer, Offer, prices_of
 from quorate.model.serialization.codec import decode, encode
 from quorate.node.roles.provider import selftest
 from quorate.node.roles.provider.offer_publisher import _with_capabilities
@@ -42,9 +42,9 @@ def test_the_names_that_the_client_takes_from_the_live_starter_hold_in_each_rele
         assert f'\n{name} = "{getattr(starter, name)}"\n' in core
 
 
-@pytest.mark.parametrize("editions", sorted({len(EDITIONS), 5}))
+@pytest.mark.parametrize("editions", [len(EDITIONS), len(EDITIONS) + 1])
 def test_a_full_offer_has_room_for_all_editions_and_functions(editions, monkeypatch):
-    """Released nodes refuse an offer with more than 48 capabilities, including its functions. Models, secret shares and
+    """An offer has at most CAPABILITIES_MAX capabilities, including its functions. Models, secret shares and
     the enclave take one each, and containers six. Each native edition takes two, of which one names the processor's
     vendor, and its starter takes one for each runtime in WebAssembly. The capabilities of later releases give way."""
     starters = known_starters.load_starters()
@@ -64,7 +64,7 @@ def test_a_full_offer_has_room_for_all_editions_and_functions(editions, monkeypa
 
     assert decode(encode(offer), Offer) == offer
     assert {*needed, *(function.capability for function in functions)} <= set(offer.capabilities)
-    assert len(offer.capabilities) == min(48, len(needed) + len(later) + len(preloaded) + FUNCTIONS_MAX)
+    assert len(offer.capabilities) == min(CAPABILITIES_MAX, len(needed) + len(later) + len(preloaded) + FUNCTIONS_MAX)
     assert later[0] in offer.capabilities
     everything = needed + later + preloaded
     assert _with_capabilities(replace(offer, functions=()), everything).capabilities == everything

@@ -36,8 +36,6 @@ with gzip.open("draw.gz", "wt") as file:
     file.write(f"{random.random()} {time.time()} {os.getcwd()}")
 """
 STUDY_WARNINGS = (
-    "warning  the script read the clock, which is simulated: durations are not real, "
-    "and names or seeds from it may repeat\n"
     "warning  the script drew random numbers without a seed, so a run without Quorate draws others\n"
     "warning  the job lists directories by name, and the author's disk in an order of its own\n"
 )

@@ -68,11 +68,3 @@ def test_an_old_python_links_an_extension(author):
     write({"setup.py": "from setuptools import *\nsetup(name='fast', ext_modules=[Extension('fast', ['fast.c'])])"})
     write({"a.py": "import fast; print(fast.__name__)"})
     assert author.publish("a.py").out == "fast\n"
-
-
-@pytest.mark.drawn
-def test_programs_that_measure_time_get_a_note_on_the_simulated_clock(author):
-    write({"a.c": "#include <time.h>\nint main(void) { clock(); }\n", "c.f90": "call cpu_time(t)\nend\n"})
-    write({"b.cpp": "#include <chrono>\nint main() { std::chrono::steady_clock::now(); }\n", "d.c": "int main() {}\n"})
-    write({"run.sh": "set -e\ngcc a.c -o a\ng++ b.cpp -o b\ngfortran c.f90 -o c\ngcc d.c -o d\n./a"})
-    assert "the compiled code of a, b, c can read the clock" in " ".join(author.publish("run.sh").err.split())

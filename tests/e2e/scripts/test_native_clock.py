@@ -37,8 +37,7 @@ for size in "345":
     open(f"c{int(time.time())}.txt", "w").write(size)"""
     element = run(source, environment={"TZ": "Asia/Kolkata"})
     assert sorted(element.files.values()) == [b"3"] * 3 + [b"4"] * 3 + [b"5"] * 3
-    (note,) = RunRecord(None, [element]).notes()
-    assert "the script read the clock" in note
+    assert RunRecord(None, [element]).notes() == []
 
 
 def test_only_a_name_that_is_made_anew_from_the_minute_counts_as_overwritten():

@@ -108,7 +108,7 @@ with tempfile.TemporaryDirectory(dir=".") as folder, tempfile.NamedTemporaryFile
         ("os.system('command -v git')", "script tried to start the program git"),
         ("os.system('hash git 2> /dev/null')", "script tried to start the program git"),
         ("import locale; locale.setlocale(locale.LC_ALL, 'de_DE')", "no locale de_DE"),
-        ("began = time.time(); print(time.time() - began)", "the script read the clock"),
+        ("began = time.time(); print(time.time() - began)", "the script measured a duration"),
         ("import webbrowser; webbrowser.open('a.html')", "open a browser"),
         ("os.getenv('PYTEST_CURRENT_TEST')", "variable PYTEST_CURRENT_TEST"),
     ],

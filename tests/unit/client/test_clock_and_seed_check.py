@@ -10,7 +10,7 @@ from quorate.errors import BadScript
 
 
 def record_of(*records, **origin):
-    parts = [SimpleNamespace(record=record, files={}) for record in records]
+    parts = [SimpleNamespace(record=record, files={}, cpu_ms=300) for record in records]
     return RunRecord(Origin(folder=b"", sent=(), read_ns=0, script="job.py", **origin), parts)
 
 
@@ -21,6 +21,16 @@ def test_a_run_that_overwrote_a_file_named_by_the_time_counts_only_if_the_user_a
     accepted = record_of(overwritten, skips_missing=True)
     accepted.require_complete(None)
     assert "overwrote its own run_1203.txt" in accepted.notes()[0]
+
+
+@pytest.mark.parametrize("kind", ["durations", "timeouts"])
+def test_a_span_counts_only_if_it_is_longer_than_all_computing(kind):
+    record_of(f"{kind}\0{512}\0".encode()).require_complete(None)
+    for text in ("0", "300", "many"):
+        record = f"{kind}\0{text}\0".encode()
+        with pytest.raises(BadScript, match="leaves out the time of computing"):
+            record_of(record).require_complete(None)
+        record_of(record, allowed=("simulated-clock",)).require_complete(None)
 
 
 def test_secret_numbers_need_a_secret_seed():

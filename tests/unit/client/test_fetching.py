@@ -117,7 +117,7 @@ def test_fetching_without_a_question_pays_for_three_runs_at_most() -> None:
 
 def test_a_rerun_may_try_only_what_the_published_run_tried() -> None:
     records = (b"random\0\0", b"hosts\0example.org\0")
-    quiet, trying = (SimpleNamespace(record=record, files={}) for record in records)
+    quiet, trying = (SimpleNamespace(record=record, files={}, cpu_ms=0) for record in records)
     recipe = SimpleNamespace()  # the record of the published run decides without it
     assert check_network_attempts(recipe, trying, quiet, is_changed=True) == []
     assert "like the published run" in check_network_attempts(recipe, trying, trying, is_changed=True)[0]

@@ -99,7 +99,7 @@ def test_a_job_in_the_root_that_missed_an_absolute_path_is_refused(tmp_path):
     origin = Origin(folder=bytes(tmp_path), sent=("a.txt",), read_ns=0)
 
     def check(pattern):
-        part = SimpleNamespace(record=f"globbed\0{tmp_path}/{pattern}\0".encode(), files={})
+        part = SimpleNamespace(record=f"globbed\0{tmp_path}/{pattern}\0".encode(), files={}, cpu_ms=0)
         RunRecord(origin, [part]).require_complete(lambda unsent: None)
 
     check("*.csv")

@@ -129,7 +129,7 @@ def test_readers_learn_that_a_listing_lacked_a_private_package_but_not_its_name(
 
 @pytest.mark.parametrize(
     ("kind", "text"),
-    [("crashes", "SIGSEGV"), ("locales", "de_DE"), ("entered", "lab-7"), ("cores", "999"), ("timed_programs", "mc7")],
+    [("crashes", "SIGSEGV"), ("locales", "de_DE"), ("entered", "lab-7"), ("cores", "999")],
 )
 def test_readers_are_told_of_a_difference_without_its_names(kind: str, text: str) -> None:
     record = record_of(kind, text)
@@ -139,8 +139,8 @@ def test_readers_are_told_of_a_difference_without_its_names(kind: str, text: str
 
 
 def test_readers_are_told_of_the_simulated_clock() -> None:
-    (note,) = record_of("clock", "").list_reader_notes()
-    assert "the clock, which is simulated" in note.public
+    (note,) = record_of("durations", "0").list_reader_notes()
+    assert "measured a duration, on a simulated clock" in note.public
 
 
 def test_a_variable_is_named_to_readers_unless_data_is_withheld(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,4 +1,5 @@
 """A profile consists of durations. See `durations`."""
+# ruff: noqa: N999
 
 from typing import Any
 

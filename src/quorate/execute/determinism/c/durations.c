@@ -6,7 +6,6 @@
 #include "shim.h"
 
 #include <stdio.h>
-#include <sys/auxv.h>
 
 WEAK object *PyImport_GetModuleDict(void);
 WEAK object *PyImport_ImportModule(const char *);
@@ -19,6 +18,7 @@ WEAK int Py_AddPendingCall(int (*)(void *), void *);
 WEAK void Py_DecRef(object *);
 WEAK void PyErr_Clear(void);
 WEAK extern const unsigned long Py_Version;
+WEAK extern int shell_initialized; /* of bash, which reads the clock while it starts */
 
 typedef object *(*operation)(object *, object *);
 /* The beginnings of PyObject and PyTypeObject. */
@@ -46,15 +46,20 @@ bool is_measuring_module(const char *module) {
     return module && (starts_with_any(module, MEASURING_MODULES) || is_own_module(module));
 }
 
+/* It is kept out of its caller, because a reading should not need its stack. */
+__attribute__((noinline)) static bool is_own_program(void) {
+    char path[PATH_MAX] = {0}, absolute[PATH_MAX];
+    return KERNEL(readlinkat, AT_FDCWD, "/proc/self/exe", path, PATH_MAX - 1) > 0 &&
+           resolve_own_path(AT_FDCWD, path, absolute);
+}
+
 /* `has_fraction` is false for time(), with which programs seed generators and write logs. */
 bool is_measuring_program(bool has_fraction) {
     static bool is_known, is_own;
-    static int bash_count; /* its first reading is when it starts */
-    char absolute[PATH_MAX];
     if (!is_known)
-        is_own = resolve_own_path(AT_FDCWD, (char *)getauxval(AT_EXECFN), absolute);
+        is_own = is_own_program();
     is_known = true;
-    return is_printing_unix_time || (has_fraction && (is_own || (is_bash() && bash_count++)));
+    return is_printing_unix_time || (has_fraction && (is_own || (is_bash() && &shell_initialized && shell_initialized)));
 }
 
 static void note_duration(int64_t length_ns) {

@@ -13,7 +13,13 @@ from typing import NamedTuple
 
 from quorate.execute.engine import Task
 from quorate.execute.trees.input_trees import list_with_parents
-from quorate.execute.trees.result_trees import EntriesLeft, ResultTree, describe_result_tree, list_executables, list_left_out
+from quorate.execute.trees.result_trees import (
+    EntriesLeft,
+    ResultTree,
+    describe_result_tree,
+    list_executables,
+    list_left_out,
+)
 from quorate.execute.trees.segment_symlinks import select_symlinks
 from quorate.execute.wasm.wasi.inodes import FileInode, FolderInode, Inode, LinkInode
 from quorate.execute.wasm.wasi.meter import GuestStopped
