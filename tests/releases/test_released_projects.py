@@ -54,7 +54,7 @@ def test_in_its_own_edition_only_changed_steps_run(
 ) -> None:
     monkeypatch.setattr(native_packing, "EDITIONS", EDITIONS[: edition_of(release).number])
     printed = read_json(release, "project/said.json")["printed"]
-    done = author.run()
+    done = author.run("run --allow old-clock")
     assert (list_skipped(done), done.out.strip()) == (STEPS, printed)
     Path("report.py").write_text(Path("report.py").read_text() + "print('more')\n")
     done = author.run()
@@ -64,7 +64,8 @@ def test_in_its_own_edition_only_changed_steps_run(
 def test_it_keeps_its_command_seed_clock_and_results_and_is_published_again(release: str, author: Author) -> None:
     """A result of another edition must not be reused, because a reader could then get other bytes."""
     saved_command = Path("quorate.toml").read_bytes()
-    done = author.run()
+    assert "delete its line `clock`" in " ".join(author.attempt("run").err.split())
+    done = author.run("run --allow old-clock")
     assert list_skipped(done) == (STEPS if edition_of(release) == NEWEST_EDITION else [])
     assert done.out.strip() == read_json(release, "project/said.json")["printed"]
     assert (Path("sum.txt").read_text(), Path("quorate.toml").read_bytes()) == ("42\n", saved_command)

@@ -90,7 +90,7 @@ OPTIONS = shlex.split(
 FURTHER_OPTIONS = {
     "run": shlex.split(
         """
-        here key=k out=results exit-code bundle=made.zip withhold=a.txt disclose=a.txt save force new-clock on=lab
+        here key=k out=results exit-code bundle=made.zip withhold=a.txt disclose=a.txt save force on=lab
         slurm=--time=5 seeds=1-2 each=*.txt plain-run each-row=a.txt
         """
     ),

@@ -3866,25 +3866,25 @@ func (RunInput) ValueNoun() string { return "run_input" }
 // `zone_name` and the TZif file `zone` give the time zone; both are empty for UTC. Without `file_times`, all files
 // have the clock's time, so `make` rebuilds every target. `observers` names optional checks that add to the run's
 // record, and `findings` are copied into it. A missing package fails the job, unless `skips_missing` is set. If the
-// steps have separate sandboxes, `later_seeds` may name the seed of each sandbox after the first.
+// steps have separate sandboxes, `later_starts` may have the start of each sandbox after the first.
 type RunSettings struct {
-	Steps            []Step     `json:"steps"`
-	Seed             Digest     `json:"seed"`
-	ClockMs          int64      `json:"clock_ms"`
-	Folder           string     `json:"folder"`
-	Home             string     `json:"home"`
-	EmptyFolders     []string   `json:"empty_folders"`
-	RootNames        []string   `json:"root_names"`
-	ImportFolders    []string   `json:"import_folders"`
-	PreloadedModules []string   `json:"preloaded_modules"`
-	Patterns         []string   `json:"patterns"`
-	ZoneName         string     `json:"zone_name"`
-	Zone             []byte     `json:"zone"`
-	FileTimes        []FileTime `json:"file_times"`
-	Observers        []string   `json:"observers"`
-	Findings         []string   `json:"findings"`
-	SkipsMissing     bool       `json:"skips_missing"`
-	LaterSeeds       []Digest   `json:"later_seeds"`
+	Steps            []Step      `json:"steps"`
+	Seed             Digest      `json:"seed"`
+	ClockMs          int64       `json:"clock_ms"`
+	Folder           string      `json:"folder"`
+	Home             string      `json:"home"`
+	EmptyFolders     []string    `json:"empty_folders"`
+	RootNames        []string    `json:"root_names"`
+	ImportFolders    []string    `json:"import_folders"`
+	PreloadedModules []string    `json:"preloaded_modules"`
+	Patterns         []string    `json:"patterns"`
+	ZoneName         string      `json:"zone_name"`
+	Zone             []byte      `json:"zone"`
+	FileTimes        []FileTime  `json:"file_times"`
+	Observers        []string    `json:"observers"`
+	Findings         []string    `json:"findings"`
+	SkipsMissing     bool        `json:"skips_missing"`
+	LaterStarts      []StepStart `json:"later_starts"`
 }
 
 func (RunSettings) ValueNoun() string { return "run_settings" }
@@ -4570,6 +4570,12 @@ type Step struct {
 	Module        string   `json:"module"`
 	Arguments     []string `json:"arguments"`
 	ImportFolders []string `json:"import_folders"`
+}
+
+// The `seed` and the `clock_ms` with which one sandbox starts. Each follows from the job's if it is null or 0.
+type StepStart struct {
+	Seed    *Digest `json:"seed"`
+	ClockMs int64   `json:"clock_ms"`
 }
 
 // A member's notice that it will stop the job when the program next saves, and at the latest after `notice_ms`.

@@ -12,7 +12,7 @@ import msgspec
 from quorate.errors import BadBundle, InvalidField, OtherVersion
 from quorate.model.job_parts.dataset import CHUNKS_MAX, DATA_BYTES_MAX, JOB_SETS_MAX
 from quorate.model.locks.source_lock import ShortText, SourceOrigin
-from quorate.model.runs.run_settings import CLOCK_MS_MAX, SEEDS_MAX, STEPS_MAX, Finding, Observer, StepKind
+from quorate.model.runs.run_settings import CLOCK_MS_MAX, STARTS_MAX, STEPS_MAX, Finding, Observer, StepKind
 from quorate.model.runs.workspace import FILES_MAX, FilePath, FilePaths, Texts, require_paths
 from quorate.model.units import AMOUNT_MAX, MIB
 from quorate.texts.strict_parsers import read_json, typed
@@ -24,7 +24,7 @@ SOURCES_FORMAT: Final = "quorate bundle 3"
 """Format 3 adds bundled source archives, bioconda and the package origin `address` (another repository). A bundle that
 needs none of these keeps an older format, which release 0.5.0 can read."""
 FOURTH_FORMAT: Final = "quorate bundle 4"
-"""Format 4 adds a seed for each step, withheld seeds, and the tree of the inputs."""
+"""Format 4 adds a seed and a clock for each step, withheld seeds, and the tree of the inputs."""
 FORMATS = (FORMAT, REPORT_FORMAT, SOURCES_FORMAT, FOURTH_FORMAT)
 RECIPE = "recipe.json"
 OUTCOME = "outcome.json"
@@ -186,10 +186,20 @@ class RecipeFileTime(Document, frozen=True):
     modified_ns: Annotated[str, msgspec.Meta(pattern=r"\A(0|[1-9][0-9]{0,18})\Z")]
 
 
+class RecipeStart(Document, frozen=True):
+    """The `StepStart` of one sandbox."""
+
+    seed: Sha256 | None
+    clock_ms: Annotated[int, msgspec.Meta(ge=0, le=CLOCK_MS_MAX)]
+
+
+RecipeStarts: TypeAlias = Annotated[tuple[RecipeStart, ...], msgspec.Meta(max_length=STARTS_MAX)]
+
+
 class NativeSettings(Document, frozen=True, omit_defaults=True):
     """The settings of a native run. The fields mean the same as those of `RunSettings`.
 
-    With `withholds_seeds`, the field `seed` is only a salted digest of all seeds, which are in the `Opening`.
+    With `withholds_seeds`, the field `seed` is only a salted digest of all starts, which are in the `Opening`.
     """
 
     steps: Annotated[tuple[RecipeStep, ...], msgspec.Meta(min_length=1, max_length=STEPS_MAX)]
@@ -206,12 +216,8 @@ class NativeSettings(Document, frozen=True, omit_defaults=True):
     observers: tuple[Observer, ...]  # optional checks that add to the run's record
     findings: tuple[Finding, ...]  # what was found in the code before the run
     skips_missing: bool  # if false, a missing package fails the job
-    later_seeds: Annotated[tuple[Sha256, ...], msgspec.Meta(max_length=SEEDS_MAX)] = ()
+    later_starts: RecipeStarts = ()
     withholds_seeds: bool = False
-
-    @property
-    def seeds(self) -> tuple[str, ...]:
-        return (self.seed, *self.later_seeds)
 
 
 class NativeRuntime(Document, frozen=True, tag_field="kind", tag="native", omit_defaults=True):
@@ -321,8 +327,8 @@ class Recipe(Document, frozen=True):
     @property
     def needs_fourth_format(self) -> bool:
         """Whether the recipe has a field that the formats before 4 lack."""
-        has_later_seeds = isinstance(self.runtime, NativeRuntime) and bool(self.runtime.settings.later_seeds)
-        return has_later_seeds or self.withholds_seeds or self.tree is not msgspec.UNSET
+        has_later_starts = isinstance(self.runtime, NativeRuntime) and bool(self.runtime.settings.later_starts)
+        return has_later_starts or self.withholds_seeds or self.tree is not msgspec.UNSET
 
 
 class FailedProcess(Document, frozen=True):
@@ -457,13 +463,13 @@ class ReceiptFile(Document, frozen=True, omit_defaults=True):
 class Opening(Document, frozen=True):
     """The secrets of the bundles that withhold files. This document is kept outside them.
 
-    `salts` has the salt of each withheld file, by path. `seeds` has the seeds of each version of the bundle, by the
-    digest that stands for them in its recipe.
+    `salts` has the salt of each withheld file, by path. `starts` has the seeds and clocks of each version of the
+    bundle, by the digest that stands for them in its recipe.
     """
 
     format: Literal["quorate opening 1", "quorate opening 2"]
     salts: dict[FilePath, Sha256]
-    seeds: dict[Sha256, Annotated[tuple[Sha256, ...], msgspec.Meta(min_length=1, max_length=SEEDS_MAX)]] = {}
+    starts: dict[Sha256, RecipeStarts] = {}
 
 
 def sha256_of(*parts: bytes) -> str:
@@ -529,7 +535,7 @@ def decode_recipe(data: bytes) -> Recipe:
         raise BadBundle("a bundle of format 1 cannot have packages that are built from source", field=RECIPE)
     if recipe.format != FOURTH_FORMAT and recipe.needs_fourth_format:
         raise BadBundle(
-            "only a bundle of format 4 can have a tree, a seed for each step, or withheld seeds", field=RECIPE
+            "only a bundle of format 4 can have a tree, a start for each step, or withheld seeds", field=RECIPE
         )
     if recipe.format in (FORMAT, REPORT_FORMAT) and recipe.needs_sources_format:
         raise BadBundle(

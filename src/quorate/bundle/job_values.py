@@ -20,6 +20,7 @@ from quorate.bundle.format import (
     Recipe,
     RecipeFileTime,
     RecipeLink,
+    RecipeStart,
     RecipeStep,
     RecipeTree,
     WasmRuntime,
@@ -32,12 +33,12 @@ from quorate.model.job_parts.dataset import DataSet
 from quorate.model.locks.environment_lock import CondaPackage, EnvironmentLock
 from quorate.model.locks.source_lock import PackageBuild, SourceLock, decode_lock, make_source
 from quorate.model.locks.wheel_lock import Wheel
-from quorate.model.runs.run_settings import SETTINGS_FILE, FileTime, RunSettings, Step
+from quorate.model.runs.run_settings import SETTINGS_FILE, FileTime, RunSettings, Step, StepStart
 from quorate.model.runs.workspace import InputTree, RunFile, RunInput, Symlink, Workspace
 from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import Millis
 
-_CONVERTED_FIELDS = ("steps", "seed", "later_seeds", "withholds_seeds", "file_times")
+_CONVERTED_FIELDS = ("steps", "seed", "later_starts", "withholds_seeds", "file_times")
 _PLAIN_FIELDS = tuple(name for name in NativeSettings.__struct_fields__ if name not in _CONVERTED_FIELDS)
 
 
@@ -61,11 +62,19 @@ def describe_native_runtime(
         settings=NativeSettings(
             steps=tuple(RecipeStep(**msgspec.structs.asdict(step)) for step in settings.steps),
             seed=settings.seed.hex(),
-            later_seeds=tuple(seed.hex() for seed in settings.later_seeds),
+            later_starts=tuple(map(describe_start, settings.later_starts)),
             file_times=tuple(RecipeFileTime(entry.path, str(entry.modified_ns)) for entry in settings.file_times),
             **{name: getattr(settings, name) for name in _PLAIN_FIELDS},
         ),
     )
+
+
+def describe_start(start: StepStart) -> RecipeStart:
+    return RecipeStart(start.seed.hex() if start.seed else None, start.clock_ms)
+
+
+def _build_start(start: RecipeStart) -> StepStart:
+    return StepStart(bytes.fromhex(start.seed) if start.seed else None, start.clock_ms)
 
 
 def build_lock(runtime: NativeRuntime) -> EnvironmentLock:
@@ -109,7 +118,7 @@ def build_settings(settings: NativeSettings, clock_ms: int) -> RunSettings:
     return RunSettings(
         steps=tuple(Step(**msgspec.structs.asdict(step)) for step in settings.steps),
         seed=bytes.fromhex(settings.seed),
-        later_seeds=tuple(map(bytes.fromhex, settings.later_seeds)),
+        later_starts=tuple(map(_build_start, settings.later_starts)),
         clock_ms=Millis(clock_ms),
         preloaded_modules=(),
         file_times=tuple(FileTime(entry.path, int(entry.modified_ns)) for entry in settings.file_times),

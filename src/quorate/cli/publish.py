@@ -42,7 +42,6 @@ def publish(
     file: tuple[str, ...] = (),
     out: Path | None = None,
     force: bool = False,
-    new_clock: bool = False,
     plain_run: bool = False,
     on: str = "",
     slurm: Annotated[str | None, Parameter(allow_leading_hyphen=True)] = None,
@@ -64,15 +63,14 @@ def publish(
         was withheld, or repeats withheld data. Repeatable.
     allow
         secret-argument: publish an argument that looks like a password. known-seed: let secrets, or noise over
-        withheld data, come from a seed that you have named.
+        withheld data, come from a seed that you have named. old-clock: keep the clock that an earlier release has
+        saved in quorate.toml.
     file
         Treat this file as an input, even if it looks like the result of an earlier run. Repeatable.
     out
         Save the results in this directory, where they replace older files.
     force
         Also run the steps that are unchanged.
-    new_clock
-        Set the fixed clock of the runs to now, and save it in quorate.toml.
     plain_run
         Also run the command once outside the sandbox, without changing your files, and compare the results.
     on
@@ -94,7 +92,6 @@ def publish(
         withhold=withhold,
         disclose=disclose,
         force=force,
-        new_clock=new_clock,
         plain_run=plain_run,
         on=on,
         slurm=slurm,

@@ -208,4 +208,4 @@ def _merge_openings(fetched: Path, own: Path) -> None:
         known = withholding.choose_salts(own, ())
         if any(known.get(path, salt) != salt for path, salt in salts.items()):
             raise WrongKey(f"{own} has changed since the run began", field="opening", fix="repeat the command")
-        withholding.write_opening(own, known | salts, hosted.seeds)
+        withholding.write_opening(own, known | salts, hosted.starts)

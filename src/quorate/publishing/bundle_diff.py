@@ -213,7 +213,8 @@ def _list_settings(side: _Side) -> dict[str, object]:
         details = msgspec.to_builtins(runtime.settings)
         steps = details.pop("steps")
         details["seed"] = _describe_seeds(runtime.settings)
-        details.pop("later_seeds", None)
+        details.pop("later_starts", None)
+        details["later_clocks"] = [time_text(one.clock_ms) for one in runtime.settings.later_starts if one.clock_ms]
         details.pop("withholds_seeds", None)
         details["modification_times"] = details.pop("file_times")
         details["step_kinds"] = [(step["kind"], *step["import_folders"]) for step in steps]
@@ -231,8 +232,10 @@ def _list_settings(side: _Side) -> dict[str, object]:
 def _describe_seeds(settings: layout.NativeSettings) -> str:
     if settings.withholds_seeds:
         return f"withheld, with the digest {settings.seed}"
-    if settings.later_seeds:
-        return f"{len(settings.seeds):,} seeds, with the digest {layout.sha256_of(*map(str.encode, settings.seeds))}"
+    if later := [start.seed for start in settings.later_starts if start.seed]:
+        return (
+            f"{len(later) + 1:,} seeds, with the digest {layout.sha256_of(*map(str.encode, (settings.seed, *later)))}"
+        )
     return settings.seed
 
 

@@ -1,4 +1,4 @@
-"""Reads and writes `quorate.lock`, which records a project's results, packages and public seeds for all its copies.
+"""Reads and writes `quorate.lock`, which records a project's results, packages and published starts for all its copies.
 
 Each entry is one line of TOML that can be read alone, and an empty line separates it from the next. So git merges
 changes to different entries, and a file with conflict markers yields the entries of both sides.
@@ -21,6 +21,7 @@ from quorate.errors import BadText, UnreadableFile
 from quorate.files.project_files import LOCK_FILE
 from quorate.files.replacement import open_replacement
 from quorate.files.saved_text import read_text
+from quorate.model.runs.run_settings import CLOCK_MS_MAX
 from quorate.model.units import KIB, MIB
 from quorate.texts.strict_parsers import read_toml, typed
 
@@ -35,6 +36,7 @@ ZONE_NAME = r"\A(?![/:]|.*\.\.)[\w+,.:<>/-]{0,100}\Z"
 Name: TypeAlias = Annotated[str, msgspec.Meta(min_length=1, max_length=4096, pattern=r"\A[^\x00]*\Z")]
 
 Sha256: TypeAlias = Annotated[str, msgspec.Meta(pattern=r"\A[0-9a-f]{64}\Z")]
+ClockMs: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=CLOCK_MS_MAX)]
 
 
 class Result(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -45,13 +47,16 @@ class Result(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     arguments: Annotated[str, msgspec.Meta(pattern=r"\A([0-9a-f]{8})?\Z")] = ""
 
 
-class PublishedSeed(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The `seed` with which a bundle has the results of the script `step`. It applies while the step reads the files
-    in `read`, and those and its packages have the digest `inputs`."""
+class PublishedStart(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The `seed` and the clock with which a bundle has the `result` of the script `step`. Each is empty if the user
+    has named it. They apply while the step reads the files in `read`, and those and its packages have the digest
+    `inputs`."""
 
     step: Name
-    seed: Sha256
+    seed: Annotated[str, msgspec.Meta(pattern=r"\A([0-9a-f]{64})?\Z")]
+    clock_ms: ClockMs
     inputs: Sha256
+    result: Sha256
     read: list[Name]
 
 
@@ -59,16 +64,17 @@ class Entries(msgspec.Struct, forbid_unknown_fields=True):
     """The entries of a file, or of one line.
 
     `steps` are the scripts that the saved command has or has had. `folder` has the step that created each directory of
-    results. `project_packages` defines and checks the tables in `packages`.
+    results. `project_packages` defines and checks the tables in `packages`. `common_clock_ms` is that of the record.
     """
 
     format: int | None = None
     time_zone: Annotated[str, msgspec.Meta(pattern=ZONE_NAME)] = ""
+    common_clock_ms: ClockMs = 0
     steps: list[Name] = []
     folder: dict[Name, Name] = {}
     packages: dict[Name, dict[str, Any]] = {}
     result: dict[Name, Result] = {}
-    seed: dict[Name, PublishedSeed] = {}
+    start: dict[Name, PublishedStart] = {}
 
 
 def read_lock() -> list[Entries]:
@@ -120,9 +126,11 @@ def _read_file() -> str:
 def _format_lines(entries: Entries) -> Iterator[str]:
     if entries.time_zone:
         yield f"time_zone = {_format_value(entries.time_zone)}"
+    if entries.common_clock_ms:
+        yield f"common_clock_ms = {entries.common_clock_ms}"
     if entries.steps:
         yield f"steps = {_format_value(sorted(set(entries.steps)))}"
-    for section in ("folder", "packages", "result", "seed"):
+    for section in ("folder", "packages", "result", "start"):
         for name, value in sorted(msgspec.to_builtins(getattr(entries, section)).items()):
             yield f"{section}.{_format_value(name)} = {_format_value(value)}"
 

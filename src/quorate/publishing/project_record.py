@@ -29,10 +29,10 @@ from quorate.files.operating_system import FILE_MODE
 from quorate.files.private import make_private_folder
 from quorate.files.replacement import open_replacement
 from quorate.files.user_cache import cache_folder
-from quorate.model.runs.run_settings import StepKind
+from quorate.model.runs.run_settings import StepKind, StepStart
 from quorate.model.runs.step_array import ELEMENTS_MAX
-from quorate.model.units import DIGEST_BYTES, HOUR_MS, MIB
-from quorate.publishing.lock_file import PublishedSeed
+from quorate.model.units import DAY_MS, DIGEST_BYTES, HOUR_MS, MIB
+from quorate.publishing.lock_file import PublishedStart
 from quorate.publishing.progress import Progress
 from quorate.scripts.job_files import placed
 from quorate.scripts.languages.launchers import COMMAND_SUFFIX
@@ -96,8 +96,8 @@ class LastBundle(msgspec.Struct):
     inputs: list[str]
     folders: list[str]
     memory_bytes: int
-    has_own_seeds: bool = False
-    """Whether it has the seeds that its steps were given, and not the seed of all runs that depend on none."""
+    has_own_starts: bool = False
+    """Whether it has the seeds and clocks that its steps were given, and not the common ones."""
 
 
 class ProjectState(msgspec.Struct):
@@ -108,7 +108,8 @@ class ProjectState(msgspec.Struct):
     """
 
     folder: bytes  # the project's absolute path
-    clock_ms: int  # the fixed clock of the project's runs
+    clock_ms: int
+    """The day of the project's first run. It is the clock in each bundle whose results depend on none."""
     files: dict[str, OwnFile] = {}
     folders: dict[str, str] = {}
     """The directories that were created to save results, each with its step."""
@@ -126,8 +127,10 @@ class ProjectState(msgspec.Struct):
     """The lock's packages after the last run. They are only used to detect that the user has deleted some."""
     has_new_packages: bool = False
     """Whether a run chose `packages` since `import_own_files`. A remote host then returns them for the user's lock."""
-    seeds: dict[str, PublishedSeed] = {}
-    """The seeds in the lock."""
+    starts: dict[str, PublishedStart] = {}
+    """The starts in the lock."""
+    submitted_starts: dict[bytes, StepStart] = {}
+    """The starts of the tasks that a cluster has not finished, by the digest of all else in each task."""
     public_seeds: list[bytes] = []
     """The seeds that a bundle or the lock has shown, even if the lock no longer does."""
 
@@ -138,7 +141,7 @@ class ProjectRecord:
     def __init__(self) -> None:
         project = os.getcwdb()
         self.folder = cache_folder() / "projects" / digest("project", project).hex()[:32]
-        self.state = _read(self.folder / _STATE, ProjectState) or ProjectState(project, now_ms() // 1000 * 1000)
+        self.state = _read(self.folder / _STATE, ProjectState) or ProjectState(project, now_ms() // DAY_MS * DAY_MS)
         self.saved_paths: set[str] = set()
         """The paths in the job of the results that this command has saved."""
         self.claimed: set[str] = set()
@@ -192,7 +195,8 @@ class ProjectRecord:
             self.state.steps = other.steps
             self.state.time_zone = other.time_zone
             self.state.packages = other.packages
-            self.state.seeds = other.seeds
+            self.state.clock_ms = other.clock_ms
+            self.state.starts = other.starts
             self.state.has_new_packages = False
             if other.has_new_packages:
                 self.packages = other.packages
@@ -354,11 +358,6 @@ def is_gone(step: str) -> bool:
     """Return whether a step's script was renamed or deleted. A command or `make` has no script."""
     has_script = step not in get_args(StepKind) and not step.endswith(COMMAND_SUFFIX)
     return has_script and not os.path.lexists(name_of(step))
-
-
-def read_clock_ms() -> int:
-    """Return the fixed clock of the project's runs: the time of the first run, or else the current time."""
-    return ProjectRecord().state.clock_ms
 
 
 def find_recorded_inputs(request: RunRequest) -> list[str]:

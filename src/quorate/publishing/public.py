@@ -48,7 +48,6 @@ def make_bundle(
     skip_missing: bool = False,
     cores: int | None = None,
     force: bool = False,
-    new_clock: bool = False,
     plain_run: bool = False,
     out: PathName | None = None,
     progress: Callable[[str, str], None] | None = None,
@@ -73,7 +72,8 @@ def make_bundle(
             Also files that git ignores, that are outside the current directory, look secret, were withheld, or repeat
             withheld data. Each output that derives from withheld data must be here or in `withhold`.
         allow: With "secret-argument", publish an argument that looks like a password. With "known-seed", let secrets,
-            or noise over withheld data, come from a seed that you have named.
+            or noise over withheld data, come from a seed that you have named. With "old-clock", keep the clock
+            that an earlier release has saved in quorate.toml.
         env: Environment variables for the script. The bundle shows their values.
         stdin: The standard input of the script.
         seed: The seed of the script's random numbers. Default: a fresh one for each step that runs.
@@ -84,7 +84,6 @@ def make_bundle(
         skip_missing: Accept a run that looked for files or packages and did not find them.
         cores: The number of cores that the script uses.
         force: Also run and confirm the steps that are unchanged since their last run.
-        new_clock: Start the scripts' clock at the present time, and not at that of the project's first run.
         plain_run: Also run the script once outside the sandbox, with your environment, and compare the results. Your
             files stay unchanged. Readers are told which results differ.
         out: Save the result files in this directory. They replace files of the same name. By default they are
@@ -108,7 +107,7 @@ def make_bundle(
     require_local(bundle, "bundle")
     require_local(out, "out")
     _require_type(bool, "True or False", nearest_versions=nearest_versions, skip_missing=skip_missing)
-    _require_type(bool, "True or False", force=force, new_clock=new_clock, plain_run=plain_run)
+    _require_type(bool, "True or False", force=force, plain_run=plain_run)
     _require_type(int | None, "an integer", seed=seed, cores=cores)
     _require_type(bytes, "bytes", stdin=stdin)
     _require_type(str, "a string", as_of=as_of)
@@ -134,8 +133,8 @@ def make_bundle(
         package=_list_names("packages", packages),
         skip_missing=skip_missing,
     )
-    request, choices = _make_recipe([os.fspath(script), *arguments], options, stdin, notes, has_new_clock=new_clock)
     allowed = _list_names("allow", allow)
+    request, choices = _make_recipe([os.fspath(script), *arguments], options, stdin, notes, allowed)
     _require_no_secret(request, allowed)
     request = dataclasses.replace(request, allow=(*request.allow, *allowed))
     withheld = _list_names("withhold", withhold)
@@ -161,13 +160,11 @@ def _require_no_secret(request: RunRequest, allow: Sequence[str]) -> None:
 
 
 def _make_recipe(
-    words: Sequence[str], options: SavedCommand, stdin: bytes, notes: _Notes, *, has_new_clock: bool
+    words: Sequence[str], options: SavedCommand, stdin: bytes, notes: _Notes, allow: Sequence[str]
 ) -> tuple[RunRequest, ProjectChoices]:
     """Return the run request for these arguments and the options of `quorate.toml`, and the choice of its clock."""
-    from quorate.client.wall_clock import now_ms
     from quorate.publishing import recipes
     from quorate.publishing.projects.project_runs import ProjectChoices
-    from quorate.texts.strict_parsers import ms_of
 
     typed = {
         name: getattr(options, name) for name, usual in recipes.DEFAULTS.items() if getattr(options, name) != usual
@@ -175,10 +172,7 @@ def _make_recipe(
     command = recipes.add_typed_options(recipes.choose_named_command(words, typed, notes), typed)
     request = recipes.make_recipe(command, "project", is_own=True)
     request = dataclasses.replace(request, inputs=(stdin,), readers="", note=lambda line: notes("note", line))
-    if has_new_clock:
-        clock_ms = now_ms() // 1000 * 1000
-        return request, ProjectChoices(clock_ms, on_drafted=lambda draft: recipes.save_clock(clock_ms))
-    return request, ProjectChoices(ms_of(command.clock) if command.clock else None)
+    return request, ProjectChoices(recipes.read_fixed_clock_ms(command, allow))
 
 
 def verify_bundle(

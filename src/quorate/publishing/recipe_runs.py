@@ -18,6 +18,7 @@ from quorate.bundle.format import (
     NativeRuntime,
     Recipe,
     RecipeLimits,
+    RecipeStart,
     WasmRuntime,
     content_of,
     sha256_of,
@@ -86,11 +87,26 @@ class RecipeRun:
         """Return the run as `quorate run --seed` would have made it."""
         if isinstance(self.recipe.runtime, WasmRuntime):
             return self.with_runtime(with_seed(self.recipe.runtime, seed))
-        return self.with_seeds([named_seed(seed).hex()])
+        return self.with_only_seed(named_seed(seed))
 
-    def with_seeds(self, seeds: Sequence[str]) -> RecipeRun:
-        """Return the native run with a seed for each sandbox, or with one seed from which the others follow."""
-        return self.with_native_settings(seed=seeds[0], later_seeds=tuple(seeds[1:]), withholds_seeds=False)
+    @property
+    def starts(self) -> tuple[RecipeStart, ...]:
+        """The start of each sandbox of a native run, as far as the recipe lists them."""
+        assert isinstance(self.recipe.runtime, NativeRuntime)
+        settings = self.recipe.runtime.settings
+        return (RecipeStart(settings.seed, self.recipe.clock_ms), *settings.later_starts)
+
+    def with_starts(self, starts: Sequence[RecipeStart]) -> RecipeRun:
+        """Return the native run with a start for each sandbox, or with one start from which the others follow."""
+        first, own = starts[0], self.starts[0]
+        later = tuple(starts[1:]) if any(one.seed or one.clock_ms for one in starts[1:]) else ()
+        run = replace(self, recipe=msgspec.structs.replace(self.recipe, clock_ms=first.clock_ms or own.clock_ms))
+        return run.with_native_settings(seed=first.seed or own.seed, later_starts=later, withholds_seeds=False)
+
+    def with_only_seed(self, seed: bytes) -> RecipeRun:
+        """Return the native run with one seed from which all others follow. Its clocks stay."""
+        later = (msgspec.structs.replace(start, seed=None) for start in self.starts[1:])
+        return self.with_starts([RecipeStart(seed.hex(), 0), *later])
 
 
 class JobParts(NamedTuple):

@@ -5,10 +5,9 @@ Typed options win, then `quorate.toml`, then the defaults. The file governs only
 
 from __future__ import annotations
 
-import contextlib
 import os
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Literal
 
@@ -16,26 +15,27 @@ import msgspec
 from msgspec.structs import replace
 
 from quorate.environments.version_options import VersionOptions, names_environment, version_options
-from quorate.errors import BadText, InvalidField, UserError
+from quorate.errors import BadText, Fix, InvalidField, Options, PolicyRefused, UserError
 from quorate.files.file_formatting import printable, quote_words, some
 from quorate.files.project_files import SAVED_COMMAND_FILE
 from quorate.files.user_notes import ImportantNote
+from quorate.model.demands import OLD_CLOCK
 from quorate.model.program import NATIVE
 from quorate.model.units import HOUR_MS, KIB, MIB
+from quorate.publishing.lock_file import read_lock
 from quorate.publishing.progress import Progress
 from quorate.publishing.saved_command import (
     SavedCommand,
-    edit_command,
+    format_command,
     mentions_private_files,
     read_command,
-    write_command,
 )
 from quorate.publishing.saved_permissions import list_missing, list_permissions
 from quorate.scripts.job_files import placed
 from quorate.scripts.named_limits import NamedLimits, require_amount, require_amounts, require_milliseconds
 from quorate.scripts.request import RunRequest
 from quorate.scripts.steps.unsupported_programs import variables_for
-from quorate.texts.strict_parsers import moment_of
+from quorate.texts.strict_parsers import ms_of, time_text
 
 DEFAULTS = {field.name: field.default for field in msgspec.structs.fields(SavedCommand)}
 HOURS_MIN = 0.001
@@ -173,11 +173,20 @@ def _find_obstacle(saved: SavedCommand, typed: Mapping[str, Any]) -> str:
     return f"{some(absent)} is missing" if absent else ""
 
 
-def save_clock(clock_ms: int) -> None:
-    """Replace the clock of `quorate.toml`, if it has one."""
-    with contextlib.suppress(UserError):  # `choose_named_command` reports a damaged file
-        if (saved := read_command()) and saved.clock:
-            write_command(edit_command(replace(saved, clock=moment_of(clock_ms))))
+def read_fixed_clock_ms(command: SavedCommand, allow: Collection[str]) -> int | None:
+    """Return the clock that the user has fixed. Raises PolicyRefused if an earlier release may have saved it unasked.
+
+    The file then has the heading of --save, but no run has written the common clock into the lock.
+    """
+    if command.clock is None:
+        return None
+    clock_ms = ms_of(command.clock)
+    was_saved = format_command(SavedCommand()).strip().encode() in Path(SAVED_COMMAND_FILE).read_bytes()
+    if was_saved and OLD_CLOCK not in allow and not any(line.common_clock_ms for line in read_lock()):
+        message = f"every step would start at {time_text(clock_ms)}, because an earlier release has saved that clock"
+        way = "delete its line `clock`, so that steps get the present time; to keep it, run once with "
+        raise PolicyRefused(message, field=SAVED_COMMAND_FILE, fix=Fix(way, Options(allow=[OLD_CLOCK])))
+    return clock_ms
 
 
 def add_typed_options(command: SavedCommand, typed: Mapping[str, Any]) -> SavedCommand:

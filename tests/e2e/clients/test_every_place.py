@@ -65,13 +65,14 @@ def take_results(folder=Path()):
 def test_a_named_program_gets_the_saved_seed_clock_and_options(author):
     write({**STUDY, "other.py": "import os, random, time; print(random.random(), time.time(), os.getenv('SCALE'))"})
     saved = author.run(SAVE).out.split()
+    fix_clock()
     done = author.publish("draw.py")
     assert (done.out.split(), read_field(done, "options")) == (saved[:1], "env, seed from quorate.toml")
     assert quorate.make_bundle("draw.py", "../python.zip").stdout.decode().split() == saved[:1]
     assert author.publish("--seed 8 draw.py").out.split() != saved[:1]
 
     other = author.publish("other.py").out
-    shutil.rmtree("../cache")  # it also has a clock
+    shutil.rmtree("../cache")
     assert other == author.run("run --save other.py").out
     assert other.endswith(" None\n")
 
@@ -91,19 +92,15 @@ def test_a_saved_option_that_cannot_be_used_does_not_stop_a_named_program(author
     assert quorate.make_bundle("a.py", BUNDLE, allow=["unsent-variables"]).stdout == b"None\n"
 
 
-def test_a_new_clock_from_python_is_saved(author):
-    write({"a.py": "import time; print(time.time())", "quorate.toml": 'program = "a.py"\nclock = 2020-01-01T00:00:00Z'})
-    before = author.run().out
-    with pytest.raises(quorate.errors.UserError):
-        quorate.make_bundle("a.py", BUNDLE, new_clock=True, files=["absent"])
-    assert author.run().out == before
-    after = quorate.make_bundle("a.py", BUNDLE, new_clock=True).stdout.decode()
-    assert before != after == author.run().out
+def fix_clock():
+    write({"quorate.toml": f"{Path('quorate.toml').read_text()}clock = 2020-01-01T00:00:00Z\n"})
 
 
 def test_four_providers_and_a_clone_get_the_bytes_of_this_machine(author, user, monkeypatch, tmp_path):
     write({**STUDY, "notes.txt": "these stay here"})
-    printed = author.run(SAVE).out
+    author.run(SAVE)
+    fix_clock()
+    printed = author.run().out
     lock = Path("quorate.lock").read_text()
     expected = take_results()
     assert "samples.txt" in user("run --away").err  # nothing leaves without consent
@@ -124,6 +121,7 @@ def test_four_providers_and_a_clone_get_the_bytes_of_this_machine(author, user, 
 def test_providers_do_not_get_an_old_result(author, user):
     write(STUDY)
     author.run(SAVE)
+    fix_clock()
     write({"samples.txt": "a b"})
     done = user("run --away --send-needed")
     assert (done.code, "no step writes these old results any more" in done.err) == (0, True), done
@@ -162,7 +160,9 @@ def test_steps_that_need_one_sandbox_get_no_other_result_from_providers(author, 
 @pytest.mark.skipif(bool(explain_missing()), reason=explain_missing())
 def test_a_host_and_slurm_get_the_bytes_of_this_machine(author):
     write(STUDY)
-    printed = author.run(SAVE).out
+    author.run(SAVE)
+    fix_clock()
+    printed = author.run().out
     expected = take_results()
     with open_cluster() as cluster:
         cluster.write("study", {path.name: path.read_text() for path in Path().iterdir() if path.is_file()})

@@ -10,7 +10,7 @@ import pytest
 from tests.support.programs.projects import BUNDLE, list_skipped, open_author, read_bundle
 from tests.support.programs.scripts import write
 
-from quorate.publishing.projects.step_seeds import COMMON_SEED
+from quorate.publishing.projects.step_starts import COMMON_SEED
 
 pytestmark = pytest.mark.slow
 OPENING = Path(BUNDLE).with_suffix(".opening")
@@ -37,7 +37,7 @@ def read_settings():
 
 
 def list_locked_seeds():
-    return [entry["seed"] for entry in tomllib.loads(Path("quorate.lock").read_text()).get("seed", {}).values()]
+    return [entry["seed"] for entry in tomllib.loads(Path("quorate.lock").read_text()).get("start", {}).values()]
 
 
 def enter_copy(name="copy"):
@@ -64,7 +64,9 @@ def test_a_bundle_has_the_numbers_that_the_author_saw_and_gives_them_to_each_cop
     author.run(f"publish {BUNDLE}")
     settings = read_settings()
     assert (read_bundle()["stdout"].decode(), read_recipe()["format"]) == (seen, "quorate bundle 4")
-    assert sorted(list_locked_seeds()) == sorted([settings["seed"], *settings["later_seeds"]])
+    assert sorted(list_locked_seeds()) == sorted(
+        [settings["seed"], *(start["seed"] for start in settings["later_starts"])]
+    )
     author.require_same_rerun()
     with enter_copy():
         assert author.run().out == seen
@@ -107,7 +109,8 @@ def test_a_bundle_that_withholds_a_file_keeps_the_seeds_of_each_version_in_the_o
     write({"draw.py": DRAW.replace('open("eggs.txt").read()', 'len(open("eggs.txt").read())')})
     author.publish("--withhold eggs.txt draw.py")
     first_bundle, first_opening = Path(BUNDLE).read_bytes(), OPENING.read_bytes()
-    ((seed,),) = json.loads(first_opening)["seeds"].values()
+    ((start,),) = json.loads(first_opening)["starts"].values()
+    seed = start["seed"]
     assert read_settings()["withholds_seeds"]
     assert not any(seed.encode() in content for content in read_bundle().values())
     author.publish("--withhold eggs.txt --force draw.py")
@@ -162,5 +165,5 @@ def test_withheld_data_needs_a_secret_seed_if_the_results_depend_on_it(author, s
 def test_each_element_has_its_own_seed_also_in_a_sample(author):
     write({"a.csv": "1", "b.csv": "1", "c.csv": "1", "draw.py": "import random\nprint(random.getrandbits(64))"})
     author.publish("--each '*.csv' draw.py")
-    assert len({*read_bundle("out/").values()}) == len(read_settings()["later_seeds"]) + 1 == 3
+    assert len({*read_bundle("out/").values()}) == len(read_settings()["later_starts"]) + 1 == 3
     author.require_same_rerun("--sample 2")

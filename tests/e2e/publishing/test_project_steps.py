@@ -20,7 +20,7 @@ def author(capfd, monkeypatch, tmp_path):
 
 
 def test_each_step_has_its_own_seed_and_clock_which_an_edit_of_another_leaves_alone(author):
-    write({"a.py": DRAW, "b.py": DRAW})
+    write({"a.py": DRAW, "b.py": DRAW, "quorate.toml": "clock = 2020-01-01T00:00:00Z"})
     lines = author.run("run --save --seed 0 --allow known-seed a.py --then b.py --then b.py").out.splitlines()
     assert [len({line.split()[column] for line in lines}) for column in range(3)] == [3, 3, 3]
     further = "random.random(), open('/dev/urandom', 'rb').read(9), time.sleep(5), os.system(':')"

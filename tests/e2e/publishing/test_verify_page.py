@@ -195,7 +195,10 @@ def test_the_starter_of_webassembly_is_rebuilt_to_the_same_bytes(in_node):
 
 @pytest.mark.parametrize(
     "edit",
-    [bundle_specimens.setting(later_seeds=["2" * 64, "3" * 64]), bundle_specimens.add_tree],
+    [
+        bundle_specimens.setting(later_starts=[bundle_specimens.START, {"seed": None, "clock_ms": 0}]),
+        bundle_specimens.add_tree,
+    ],
     ids=["seeds", "tree"],
 )
 def test_the_fields_of_format_4_are_rebuilt_to_the_same_bytes(in_node, edit):

@@ -647,9 +647,12 @@ def add_tree(recipe):
     recipe["tree"] = {"executables": ["tool"], "folders": ["empty é"], "symlinks": [{"path": "new", "target": "old"}]}
 
 
+START = {"seed": "2" * 64, "clock_ms": 1_900_000_000_000}
+
+
 def seed_specimens():
     signed = files_of("signed")
-    later, withheld = setting(later_seeds=["2" * 64]), setting(withholds_seeds=True)
+    later, withheld = setting(later_starts=[START]), setting(withholds_seeds=True)
 
     def with_seeds(edit, number=4):
         return forged(reported(signed, number=number), edit=edit)
@@ -660,7 +663,7 @@ def seed_specimens():
         "a tree in format 3": (with_seeds(add_tree, 3), "format 4"),
         "voted with another tree": (forged(reported(files_of("voted"), number=4), edit=add_tree), "other inputs"),
         "only withheld seeds": (with_seeds(withheld), "but no file"),
-        "too many seeds": (with_seeds(setting(later_seeds=["2" * 64] * 1065)), "later_seeds"),
+        "too many seeds": (with_seeds(setting(later_starts=[START] * 1065)), "later_starts"),
         "voted with other later seeds": (forged(reported(files_of("voted"), number=4), edit=later), "other inputs"),
     }
     return {

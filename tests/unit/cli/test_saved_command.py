@@ -16,7 +16,7 @@ import pytest
 from tests.support.programs.scripts import write
 from tests.support.terminal import cli_for
 
-from quorate.cli.jobs import bundle_making, project_run
+from quorate.cli.jobs import bundle_making
 from quorate.cli.jobs.script_arguments import split_arguments
 from quorate.cli.options.bundle_options import RunResultOptions
 from quorate.cli.options.job_options import JobOptions
@@ -28,8 +28,6 @@ from quorate.errors import BadText, InvalidField
 from quorate.publishing.saved_command import SavedCommand, read_command
 
 FILE = Path("quorate.toml")
-CLOCK_MS = 1_900_000_000_123
-NOW_MS = 1_950_000_000_000
 
 
 @pytest.fixture(autouse=True)
@@ -49,8 +47,6 @@ def runs(tmp_path, monkeypatch) -> list[SimpleNamespace]:
     write({"a.py": "import sys\nprint(sys.argv)", "b.py": "print(2)", "in.txt": "1", "../restricted/x.csv": "id\n1\n"})
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     monkeypatch.setattr(bundle_making, "run_project", run_project)
-    monkeypatch.setattr(project_run, "read_clock_ms", lambda: CLOCK_MS)
-    monkeypatch.setattr(project_run, "now_ms", lambda: NOW_MS)
     return calls
 
 
@@ -93,7 +89,7 @@ def test_each_key_is_an_option_with_its_default_and_none_is_for_a_network() -> N
         "clock",
     }
     savable = {name for name, scope in SCOPES.items() if Mode.SAVE in scope.modes}
-    assert savable - keys.keys() == {"arg", "bundle", "save", "force", "new_clock", "plain_run", "on", "slurm"}
+    assert savable - keys.keys() == {"arg", "bundle", "save", "force", "plain_run", "on", "slurm"}
     assert keys.keys() & SCOPES.keys() <= savable
     assert "bundle" not in keys
 
@@ -105,7 +101,7 @@ def test_a_saved_command_cannot_allow_what_needs_consent(word) -> None:
         read_command()
 
 
-@pytest.mark.parametrize("option", ["--save", "--force", "--new-clock", "--new_clock", "--disclose x", "--saves"])
+@pytest.mark.parametrize("option", ["--save", "--force", "--plain-run", "--plain_run", "--disclose x", "--saves"])
 @pytest.mark.parametrize("verb", ["run", "submit", "quote"])
 def test_after_its_name_the_script_gets_the_option(verb, option) -> None:
     assert split_arguments([verb, "a.py", *option.split()]) == [verb, "--", "a.py", *option.split()]
@@ -148,11 +144,10 @@ def test_a_saved_command_is_repeated_with_the_same_options(quorate, runs) -> Non
         "hours": 2,
         "out": "res",
         "withhold": ["in.txt"],
-        "clock": datetime(2030, 3, 17, 17, 46, 40, 123_000, UTC),
     }
     assert [quorate(line).code for line in ("run", "run --here", "publish p.zip --force")] == [0, 0, 0]
     for run in runs:
-        assert (run.words, run.options, run.clock_ms) == (("a.py", "-v", "3"), runs[0].options, CLOCK_MS)
+        assert (run.words, run.options, run.clock_ms) == (("a.py", "-v", "3"), runs[0].options, None)
     assert runs[3].result == RunResultOptions(bundle=Path("p.zip"), out=Path("res"), withhold=("in.txt",), force=True)
 
 
@@ -169,6 +164,7 @@ def test_typed_options_apply_to_one_run_unless_they_are_saved(quorate, runs) -> 
 
 
 def test_a_new_command_keeps_seed_and_clock_and_withholds_a_file_until_it_is_disclosed(quorate) -> None:
+    Path("quorate.lock").write_text("format = 1\ncommon_clock_ms = 1")
     FILE.write_text('program = "a.py"\nwithhold = ["in.txt"]\nseed = 7\nclock = 2020-01-01T01:00:00+01:00')
     quorate("run --save b.py")
     assert 'withhold = ["in.txt"]' in Path("quorate.toml").read_text()
@@ -177,16 +173,18 @@ def test_a_new_command_keeps_seed_and_clock_and_withholds_a_file_until_it_is_dis
     assert saved() == {"program": "b.py", "seed": 7, "clock": datetime(2020, 1, 1, tzinfo=UTC)}
 
 
-def test_a_new_clock_changes_nothing_else(quorate, runs) -> None:
-    FILE.write_text('# Ours.\nprogram = "a.py"\nclock = 2020-01-01T00:00:00Z  # submitted\n')
-    quorate("run --new-clock --cores 2")
-    assert FILE.read_text() == '# Ours.\nprogram = "a.py"\nclock = 2031-10-17T10:40:00Z  # submitted\n'
-    assert runs[0].clock_ms == NOW_MS
+def test_a_clock_that_an_earlier_release_has_saved_stops_the_run(quorate, runs) -> None:
+    quorate("run --save a.py")
+    FILE.write_text(f"{FILE.read_text()}clock = 2020-01-01T00:00:00Z\n")
+    for line in ("run", "run --save", "publish p.zip", "run --bundle p.zip b.py"):
+        assert "--allow old-clock" in " ".join(quorate(line).err.split())
+    assert quorate("run --allow old-clock").code == 0
+    assert [run.clock_ms for run in runs] == [None, 1_577_836_800_000]
 
 
 def test_a_named_program_ignores_the_file(quorate, runs) -> None:
     FILE.write_text("not TOML")
-    assert quorate("run --bundle p.zip --new-clock a.py").code == 0
+    assert quorate("run --bundle p.zip a.py").code == 0
     assert (runs[0].options, runs[0].clock_ms, FILE.read_text()) == (JobOptions(), None, "not TOML")
 
 
@@ -194,7 +192,6 @@ def test_a_named_program_ignores_the_file(quorate, runs) -> None:
     ("line", "said"),
     [
         ("run --force a.py", "--force needs --bundle or --save"),
-        ("run --new-clock --here a.py", "--new-clock needs"),
         ("run --disclose x a.py", "--disclose needs"),
         ("run --withhold x", "--withhold needs"),
         ("run --save --budget 5 a.py", "--budget cannot be used with --save"),

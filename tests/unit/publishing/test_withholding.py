@@ -9,7 +9,7 @@ from cryptography.hazmat.primitives import serialization
 from msgspec.structs import replace
 from tests.support.verification.bundle_specimens import KEY, files_of, in_webassembly, packed
 
-from quorate.bundle.format import InputFile, Opening, decode_recipe, sha256_of
+from quorate.bundle.format import InputFile, Opening, RecipeStart, decode_recipe, sha256_of
 from quorate.bundle.large_folder import stamp_file
 from quorate.errors import PolicyRefused, WrongKey
 from quorate.publishing.leaks import texts
@@ -46,10 +46,10 @@ def test_neither_digest_nor_size_confirms_a_guess():
 
 
 def test_only_the_opening_with_the_right_salt_and_seeds_restores_them():
-    run = make_run().with_seeds(["a" * 64, "b" * 64])
+    run = make_run().with_starts([RecipeStart("a" * 64, 5000), RecipeStart("b" * 64, 9000)])
     salts = {withholding.SEEDS_PATH: "3" * 64}
     hidden, seeds = withholding.withhold_seeds(run, salts)
-    assert (hidden.recipe.withholds_seeds, hidden.recipe.runtime.settings.seeds) == (True, tuple(seeds))
+    assert (hidden.recipe.withholds_seeds, [start.seed for start in hidden.starts]) == (True, [*seeds])
     assert withholding.withhold_seeds(run, {withholding.SEEDS_PATH: "4" * 64})[1].keys() != seeds.keys()
     assert withholding.open_seeds(hidden, Opening("quorate opening 2", salts, seeds)) == run
     swapped = {name: listed[::-1] for name, listed in seeds.items()}

@@ -25,7 +25,7 @@ export const FORMAT = "quorate bundle 1";
 export const REPORT_FORMAT = "quorate bundle 2";
 /** It adds carried sources, bioconda and the origin `address`. */
 export const SOURCES_FORMAT = "quorate bundle 3";
-/** It adds a seed for each step, and withheld seeds. */
+/** It adds a seed and a clock for each step, withheld seeds, and trees. */
 export const FOURTH_FORMAT = "quorate bundle 4";
 const FORMATS = [FORMAT, REPORT_FORMAT, SOURCES_FORMAT, FOURTH_FORMAT] as const;
 export const [RECIPE, OUTCOME, STDIN, STDOUT, LOG] = ["recipe.json", "outcome.json", "stdin", "stdout", "log"];
@@ -38,7 +38,7 @@ export const DOCUMENT_BYTES_MAX = 16 * MIB;
 export const [SIGNATURES_MAX, RECEIPTS_MAX] = [64, 8];
 const FILES_MAX = 20_000;
 const [STEPS_MAX, FAILED_PROCESSES_MAX, COMMAND_CHARACTERS_MAX] = [64, 100, 500];
-const SEEDS_MAX = STEPS_MAX + 1000;
+const STARTS_MAX = STEPS_MAX + 1000;
 const [REMARKS_MAX, REMARK_CHARACTERS_MAX, DETAILS_MAX] = [32, 4000, 1024];
 const [DATA_SETS_MAX, CHUNKS_MAX, LARGE_BYTES_MAX] = [8, 16_384, 64n << 30n];
 export const CLOCK_MS_MAX = 2n ** 62n / 10n ** 6n;
@@ -82,6 +82,8 @@ const builtPackage = object({
   carried: orDefault<boolean | null>(boolean, null),
 });
 
+const start = object({ seed: orNull(digest), clock_ms: integer(0n, CLOCK_MS_MAX) });
+
 const nativeRuntime = object({
   kind: oneOf("native"),
   edition: matching(/^environment [0-9a-f]{16}$/, "the name of an edition"),
@@ -102,7 +104,7 @@ const nativeRuntime = object({
     observers: list(oneOf("processor_count", "unseeded_random", "variables")),
     findings: list(oneOf("random", "zone")),
     skips_missing: boolean,
-    later_seeds: orDefault(list(digest, SEEDS_MAX), []),
+    later_starts: orDefault(list(start, STARTS_MAX), []),
     withholds_seeds: orDefault(boolean, false),
   }),
   tools: orDefault(condaFiles, []),
@@ -236,7 +238,7 @@ export const withholdsSeeds = ({ runtime }: Recipe): boolean =>
 const needsFourthFormat = (recipe: Recipe): boolean =>
   recipe.tree !== null ||
   withholdsSeeds(recipe) ||
-  (recipe.runtime.kind === "native" && recipe.runtime.settings.later_seeds.length > 0);
+  (recipe.runtime.kind === "native" && recipe.runtime.settings.later_starts.length > 0);
 
 /** Throws BadBundle, or OtherVersion for the format of a newer release. */
 export function decodeRecipe(data: Bytes): Recipe {
@@ -249,7 +251,7 @@ export function decodeRecipe(data: Bytes): Recipe {
   if (decoded.format === FORMAT && decoded.runtime.kind === "native" && decoded.runtime.builds.length)
     throw new BadBundle("a bundle of format 1 cannot have packages that are built from source", { field: RECIPE });
   if (decoded.format !== FOURTH_FORMAT && needsFourthFormat(decoded))
-    throw new BadBundle("only a bundle of format 4 can have a tree, a seed for each step, or withheld seeds", {
+    throw new BadBundle("only a bundle of format 4 can have a tree, a start for each step, or withheld seeds", {
       field: RECIPE,
     });
   if ((decoded.format === FORMAT || decoded.format === REPORT_FORMAT) && needsSourcesFormat(decoded))

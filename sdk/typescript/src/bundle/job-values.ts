@@ -80,7 +80,10 @@ function encodeSettings({ settings }: NativeRuntime, clockMs: bigint): Bytes {
     ...shared,
     type: "run_settings",
     seed: hexToBytes(settings.seed),
-    later_seeds: settings.later_seeds.map((seed) => hexToBytes(seed)),
+    later_starts: settings.later_starts.map(({ seed, clock_ms }) => ({
+      seed: seed === null ? null : hexToBytes(seed),
+      clock_ms: Number(clock_ms),
+    })),
     clock_ms: clockMs,
     preloaded_modules: [],
     file_times: settings.file_times.map(({ path, modified_ns }) => ({ path, modified_ns: BigInt(modified_ns) })),

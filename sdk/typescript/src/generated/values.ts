@@ -4307,7 +4307,7 @@ export interface RunInput {
  * `zone_name` and the TZif file `zone` give the time zone; both are empty for UTC. Without `file_times`, all files
  * have the clock's time, so `make` rebuilds every target. `observers` names optional checks that add to the run's
  * record, and `findings` are copied into it. A missing package fails the job, unless `skips_missing` is set. If the
- * steps have separate sandboxes, `later_seeds` may name the seed of each sandbox after the first.
+ * steps have separate sandboxes, `later_starts` may have the start of each sandbox after the first.
  */
 export interface RunSettings {
   readonly type: "run_settings";
@@ -4327,7 +4327,7 @@ export interface RunSettings {
   readonly observers: ReadonlyArray<"processor_count" | "unseeded_random" | "variables">;
   readonly findings: ReadonlyArray<"random" | "zone">;
   readonly skips_missing: boolean;
-  readonly later_seeds?: ReadonlyArray<Uint8Array>;
+  readonly later_starts?: ReadonlyArray<StepStart>;
 }
 
 /**
@@ -5085,6 +5085,14 @@ export interface Step {
   readonly module: string;
   readonly arguments: ReadonlyArray<string>;
   readonly import_folders: ReadonlyArray<string>;
+}
+
+/**
+ * The `seed` and the `clock_ms` with which one sandbox starts. Each follows from the job's if it is null or 0.
+ */
+export interface StepStart {
+  readonly seed: Uint8Array | null;
+  readonly clock_ms: number;
 }
 
 /**

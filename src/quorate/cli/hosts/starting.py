@@ -24,7 +24,6 @@ from quorate.cli.options.bundle_options import HostedResultOptions, InputOptions
 from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.options.job_options import JobOptions
 from quorate.cli.terminal import confirmation, foreground, render
-from quorate.client.wall_clock import now_ms
 from quorate.execute.slurm.commands import parse_options
 from quorate.files.file_formatting import some
 from quorate.files.project_files import SAVED_COMMAND_FILE
@@ -99,7 +98,7 @@ def start_run(
             slurm=slurm,
             is_json=output.json,
         )
-        return _start(earlier, ticket, order, files, lambda: _add_record(order, files, clock_ms, wanted.new_clock))
+        return _start(earlier, ticket, order, files, lambda: _add_record(order, files, clock_ms))
 
 
 def start_rerun(bundle: Path, named: Path, options: RerunOptions, inputs: InputOptions, output: OutputOptions) -> int:
@@ -185,17 +184,16 @@ def _start(earlier: Ticket, ticket: Ticket, order: Order, files: HostFiles, comp
         return following.finish(connection, ticket, is_json=order.is_json)
 
 
-def _add_record(order: Order, files: HostFiles, clock_ms: int | None, has_new_clock: bool) -> Order:
-    """Return the order with the project's clock, the record of earlier runs' outputs, and the list of unsent files."""
+def _add_record(order: Order, files: HostFiles, clock_ms: int | None) -> Order:
+    """Return the order with the fixed clock, the record of earlier runs' outputs, and the list of unsent files."""
     record = ProjectRecord()
-    record.state.clock_ms = clock_ms or (now_ms() // 1000 * 1000 if has_new_clock else record.state.clock_ms)
     record.save()
     if os.path.lexists(SAVED_COMMAND_FILE):  # On a project's first run, the host has no lock file with the time zone.
         record.state.time_zone = choose_time_zone(record)
     unsent = [name for name in (*files.list_unsent(), *files.list_neighbours()) if not is_tool_directory(Path(name))]
     options = (order.options[0], order.options[1] | {"unsent": unsent})
     order = replace(order, variables=tuple(list_user_variables()))
-    return replace(order, options=options, clock_ms=record.state.clock_ms, own_files=record.export_own_files())
+    return replace(order, options=options, clock_ms=clock_ms, own_files=record.export_own_files())
 
 
 def _prepare_bundle(bundle: Path, files: HostFiles) -> list[Path]:

@@ -151,7 +151,6 @@ def run_steps(
     hosted = result_options if isinstance(result_options, HostedResultOptions) else None
     choices = choices._replace(
         unsent=hosted.unsent if hosted else (),
-        has_new_clock=result_options.new_clock,
         is_forced=result_options.force,
         wants_plain_run=result_options.plain_run,
         array=_read_array(words, options, result_options),

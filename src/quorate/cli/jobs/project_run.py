@@ -21,7 +21,6 @@ from quorate.cli.options.modes import Mode
 from quorate.cli.options.option_checks import list_typed, omit_table_layout, require_honoured
 from quorate.cli.terminal import confirmation, render, standard_input
 from quorate.cli.terminal.publishing_notes import print_progress
-from quorate.client.wall_clock import now_ms
 from quorate.errors import ContradictoryOptions
 from quorate.files.file_formatting import some
 from quorate.files.project_files import SAVED_COMMAND_FILE
@@ -34,22 +33,20 @@ from quorate.publishing.private_data.secret_settings import (
     list_typed_arguments,
     require_no_secret_arguments,
 )
-from quorate.publishing.project_record import read_clock_ms
 from quorate.publishing.recipes import (
     DEFAULTS,
     add_typed_options,
     choose_named_command,
     choose_saved_command,
+    read_fixed_clock_ms,
 )
 from quorate.publishing.saved_command import (
     SavedCommand,
     SavedWord,
-    edit_command,
     format_command,
     read_command,
     write_command,
 )
-from quorate.texts.strict_parsers import moment_of, ms_of
 
 _PATHS = ("input", "packages_from", "out")  # the options whose values are paths
 _Options = TypeVar("_Options", JobOptions, RunResultOptions)
@@ -78,20 +75,14 @@ def run_in_project(
         if is_saved
         else choose_named_command(words, given, print_progress(is_json=output.json))
     )
-    if result_options.new_clock and (is_saved or base.clock):
-        base = replace(base, clock=moment_of(now_ms() // 1000 * 1000))
+    clock_ms = read_fixed_clock_ms(base, options.allow)
     command = decisions.apply_disclosed(base, result_options.withhold, result_options.disclose)
     command = add_typed_options(command, given | {"arguments": options.arg})
     if result_options.bundle or result_options.save:
         _require_no_secret_arguments(command, options, result_options)
         options = _drop_secret_argument(options)
-    saved = read_command() if is_saved or base.clock else None
-    text = ""
-    if result_options.save:
-        command = replace(command, clock=command.clock or moment_of(read_clock_ms()))
-        text = "" if command == saved else format_command(command)
-    elif result_options.new_clock and saved:
-        text = edit_command(replace(saved, clock=base.clock))
+    saved = read_command() if result_options.save else None
+    text = format_command(command) if result_options.save and command != saved else ""
 
     # A run without a bundle publishes nothing, so ignore the saved disclosures, which would prompt for consent.
     used = command if result_options.bundle else replace(command, disclose=result_options.disclose)
@@ -109,7 +100,7 @@ def run_in_project(
                 render.note_field("note", "--on and --slurm are not saved, so type them for each run")
         if text:
             write_command(text)
-            _announce(saved, command, is_clock_only=not result_options.save, output=output)
+            _announce(saved, command, output)
 
     options = dataclasses.replace(_apply(options, used), arg=(), allow=tuple(sorted({*options.allow, *used.allow})))
     applied = omit_table_layout(list_typed(options)) if used.each_row else list_typed(options)
@@ -119,7 +110,6 @@ def run_in_project(
         options = dataclasses.replace(options, input=Path(os.devnull))
     words = (typed_path(used.program) if is_saved else used.program, *used.arguments)
     require_script(words[0], words[1:])
-    clock_ms = ms_of(used.clock) if used.clock else None
     return bundle_making.run_project(
         words, options, _apply(result_options, used), output, clock_ms=clock_ms, on_drafted=on_drafted
     )
@@ -181,12 +171,9 @@ def _warn_of_unread_input() -> None:
         render.note_field("warning", "a saved command does not read standard input; --input - passes it on")
 
 
-def _announce(
-    before: SavedCommand | None, command: SavedCommand, *, is_clock_only: bool, output: OutputOptions
-) -> None:
+def _announce(before: SavedCommand | None, command: SavedCommand, output: OutputOptions) -> None:
     if before and (dropped := [name for name in before.withhold if name not in command.withhold]):
         message = f"quorate.toml no longer withholds {some(dropped)}; quorate run --save --withhold PATH adds a path"
         render.note_field("warning", message)
     if not output.json:
-        what = "the new clock" if is_clock_only else "the command"
-        render.note_field("saved", f"{what} in quorate.toml; quorate run repeats the command")
+        render.note_field("saved", "the command in quorate.toml; quorate run repeats the command")

@@ -45,8 +45,6 @@ class RunResultOptions(ResultOptions):
     force: Annotated[bool, Parameter(group=PUBLISHING), FOR_MANY] = False
     """With --bundle, --save, --each, --each-row or a saved command: also run what is unchanged. With
     --checkpoint-exit-code: discard the state, and begin again. Put it before PROGRAM."""
-    new_clock: Annotated[bool, Parameter(group=PUBLISHING), FOR_REPEATS] = False
-    """With --bundle, --save or a saved command: set the fixed clock of the runs to now. Put it before PROGRAM."""
     plain_run: Annotated[bool, Parameter(group=PUBLISHING), FOR_PLAIN_RUN] = False
     """With --bundle: also run the command once outside the sandbox, and compare the results. Your files stay
     unchanged, but the code can read all of them and use the network. Put it before PROGRAM."""

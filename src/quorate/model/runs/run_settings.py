@@ -20,7 +20,7 @@ SETTINGS_FILE = PACKAGES + "settings"
 SEPARATE_STEPS_FILE = PACKAGES + "separate-steps"
 """If a job has this empty file, each of its steps runs in its own sandbox."""
 STEPS_MAX = 64
-SEEDS_MAX = STEPS_MAX + ELEMENTS_MAX
+STARTS_MAX = STEPS_MAX + ELEMENTS_MAX
 CLOCK_MS_MAX = 2**62 // 10**6
 """The determinism shim, which simulates the job's clock, counts nanoseconds in 64 bits."""
 
@@ -58,6 +58,21 @@ class FileTime(Part, frozen=True):
     modified_ns: Count
 
 
+class StepStart(Part, frozen=True):
+    """The `seed` and the `clock_ms` with which one sandbox starts. Each follows from the job's if it is null or 0."""
+
+    seed: Bytes32 | None
+    clock_ms: Annotated[int, msgspec.Meta(ge=0, le=CLOCK_MS_MAX)]
+
+    @property
+    def changes(self) -> dict[str, object]:
+        """The fields of `RunSettings` that this start replaces."""
+        return {name: value for name, value in msgspec.structs.asdict(self).items() if value}
+
+
+NO_START = StepStart(None, 0)
+
+
 class RunSettings(Value, frozen=True, tag="run_settings"):
     """The settings of one run. The `steps` run in order until one fails. Their random numbers derive from `seed`, the
     job's arguments and the standard input. Their clock starts at `clock_ms`, or if that is 0 at the job's `started_ms`.
@@ -68,7 +83,7 @@ class RunSettings(Value, frozen=True, tag="run_settings"):
     `zone_name` and the TZif file `zone` give the time zone; both are empty for UTC. Without `file_times`, all files
     have the clock's time, so `make` rebuilds every target. `observers` names optional checks that add to the run's
     record, and `findings` are copied into it. A missing package fails the job, unless `skips_missing` is set.
-    If the steps have separate sandboxes, `later_seeds` may name the seed of each sandbox after the first.
+    If the steps have separate sandboxes, `later_starts` may have the start of each sandbox after the first.
     """
 
     size_max = 16 * MIB
@@ -89,7 +104,7 @@ class RunSettings(Value, frozen=True, tag="run_settings"):
     observers: Annotated[tuple[Observer, ...], msgspec.Meta(max_length=3)]
     findings: Annotated[tuple[Finding, ...], msgspec.Meta(max_length=2)]  # what was found in the code before the run
     skips_missing: bool
-    later_seeds: Annotated[tuple[Bytes32, ...], msgspec.Meta(max_length=SEEDS_MAX), Since(SEED_PROTOCOL)] = ()
+    later_starts: Annotated[tuple[StepStart, ...], msgspec.Meta(max_length=STARTS_MAX), Since(SEED_PROTOCOL)] = ()
 
     def __post_init__(self) -> None:
         """`folder` and `home` are absolute paths. `clock_ms` is before the year 2116."""

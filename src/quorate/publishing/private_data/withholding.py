@@ -26,6 +26,7 @@ from quorate.bundle.format import (
     InputFile,
     NativeRuntime,
     Opening,
+    RecipeStarts,
     decode_document,
     encode_document,
     sha256_of,
@@ -92,13 +93,13 @@ def choose_salts(opening: Path, paths: Collection[str]) -> dict[str, str]:
     return {path: os.urandom(SALT_BYTES).hex() for path in salted} | known
 
 
-def write_opening(path: Path, salts: Mapping[str, str], seeds: Mapping[str, tuple[str, ...]]) -> None:
+def write_opening(path: Path, salts: Mapping[str, str], starts: Mapping[str, RecipeStarts]) -> None:
     """Write an opening file. It keeps the seeds that it had, for the bundles that are already published.
 
     Raises TooLarge if the file could not be read again.
     """
-    earlier = read_opening(path).seeds if path.exists() else {}
-    content = encode_document(Opening("quorate opening 2", dict(sorted(salts.items())), {**earlier, **seeds}))
+    earlier = read_opening(path).starts if path.exists() else {}
+    content = encode_document(Opening("quorate opening 2", dict(sorted(salts.items())), {**earlier, **starts}))
     if len(content) > DOCUMENT_BYTES_MAX:
         message = f"{path} has no room for the seeds of another version"
         raise TooLarge(message, field="bundle", fix="give the new bundle another name")
@@ -119,15 +120,13 @@ def withhold(run: RecipeRun, salts: Mapping[str, str]) -> RecipeRun:
     return replace(run, recipe=msgspec.structs.replace(run.recipe, inputs=inputs))
 
 
-def withhold_seeds(run: RecipeRun, salts: Mapping[str, str]) -> tuple[RecipeRun, dict[str, tuple[str, ...]]]:
-    """Return the run with only a salted digest of its seeds, and the entry for `Opening.seeds`.
+def withhold_seeds(run: RecipeRun, salts: Mapping[str, str]) -> tuple[RecipeRun, dict[str, RecipeStarts]]:
+    """Return the run with only a salted digest of its seeds, and the entry for `Opening.starts`.
 
     With the seeds, readers could compute each salt, key or noise that the steps have drawn for the withheld data.
     """
-    assert isinstance(run.recipe.runtime, NativeRuntime)
-    seeds = run.recipe.runtime.settings.seeds
-    sha256 = _digest_seeds(salts[SEEDS_PATH], seeds)
-    return run.with_native_settings(seed=sha256, later_seeds=(), withholds_seeds=True), {sha256: seeds}
+    sha256 = _digest_starts(salts[SEEDS_PATH], run.starts)
+    return run.with_native_settings(seed=sha256, later_starts=(), withholds_seeds=True), {sha256: run.starts}
 
 
 def open_seeds(run: RecipeRun, opening: Opening) -> RecipeRun:
@@ -136,15 +135,16 @@ def open_seeds(run: RecipeRun, opening: Opening) -> RecipeRun:
     if not (isinstance(runtime, NativeRuntime) and runtime.settings.withholds_seeds):
         return run
     sha256 = runtime.settings.seed
-    seeds = opening.seeds.get(sha256, ())
-    if not seeds or _digest_seeds(opening.salts.get(SEEDS_PATH, ""), seeds) != sha256:
+    starts = opening.starts.get(sha256, ())
+    has_first = starts and starts[0].seed and starts[0].clock_ms == run.recipe.clock_ms
+    if not has_first or _digest_starts(opening.salts.get(SEEDS_PATH, ""), starts) != sha256:
         message = "nothing was run, because the opening file does not have the seeds of this version of the bundle"
         raise WrongKey(message, field="opening", fix="ask the author for the newest opening file of this bundle")
-    return run.with_seeds(seeds)
+    return run.with_starts(starts)
 
 
-def _digest_seeds(salt: str, seeds: Iterable[str]) -> str:
-    return _digest_salted(salt, b"".join(map(bytes.fromhex, seeds)))
+def _digest_starts(salt: str, starts: RecipeStarts) -> str:
+    return _digest_salted(salt, msgspec.json.encode(starts))
 
 
 def move_stdout(result: Element) -> Element:

@@ -17,7 +17,7 @@ import time
 import zipfile
 import zlib
 from collections import Counter
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 from functools import reduce
 from pathlib import Path
 
@@ -66,7 +66,11 @@ _MOMENT = re.compile(
 
 
 def compare_results(
-    record: ProjectRecord, result: Element, read: Collection[str], packages: Collection[str]
+    record: ProjectRecord,
+    result: Element,
+    read: Collection[str],
+    packages: Collection[str],
+    find_clock_ms: Callable[[str], int],
 ) -> dict[str, str]:
     """Return how each result differs from the author's file.
 
@@ -82,7 +86,7 @@ def compare_results(
         key = (name, hash_content(content))
         with contextlib.suppress(OSError):
             if key not in record.compared and _is_authors_result(name, record, is_input=name in read):
-                record.compared[key] = compare_file(Path(name), content, record.state.clock_ms)
+                record.compared[key] = compare_file(Path(name), content, find_clock_ms(name))
         if (difference := record.compared.get(key)) is not None:
             found[name] = difference
     record.differences = {name: difference for name, difference in found.items() if difference}

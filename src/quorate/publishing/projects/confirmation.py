@@ -229,7 +229,7 @@ class _Prober:
             self.reproduced.update(found)
             # The steps will restart without these files. Cache this result, so that this step need not run again.
             result = StepInputs(probe.task, {}).describe_result(done)
-            self._record.store(probe.step.entry_name, replace(result, drawn_seed=probe.step.result.drawn_seed))
+            self._record.store(probe.step.entry_name, replace(result, start=probe.step.result.start))
         else:
             self._record.state.checks.append(_hash_finding(probe.key, found))
             self._record.save()

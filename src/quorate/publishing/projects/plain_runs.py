@@ -142,7 +142,7 @@ def compare_plain_run(request: RunRequest, run: ProjectRun, record: ProjectRecor
     with _run_protected(order) as done:
         if done.ends[-1].exit_code:
             return _describe_failure(len(done.ends), done.ends[-1])
-        comparison = _compare_files(done.written, results, run, record.state.clock_ms)
+        comparison = _compare_files(done.written, results, run)
         # Jupyter prints nothing, because the output of the cells goes into the notebook, which is compared as a file.
         printing = [number for number, (program, _) in enumerate(steps) if not is_notebook(program)]
         if printing and len(run.steps) == len(steps):
@@ -156,7 +156,7 @@ def compare_plain_run(request: RunRequest, run: ProjectRun, record: ProjectRecor
                 with done.ends[number].printed.open("rb") as part:
                     shutil.copyfileobj(part, joined)
             joined.flush()
-            difference = compare_file(Path(joined.name), printed, record.state.clock_ms)
+            difference = compare_file(Path(joined.name), printed, run.find_clock_ms())
     if difference is None:
         return comparison
     return comparison._replace(changed={PRINTED_OUTPUT: difference, **comparison.changed})
@@ -180,7 +180,7 @@ def _describe_failure(step_number: int, end: CommandEnd) -> PlainComparison:
 
 
 def _compare_files(
-    written: Mapping[Path, Path], results: Mapping[str, FileContent], run: ProjectRun, clock_ms: int
+    written: Mapping[Path, Path], results: Mapping[str, FileContent], run: ProjectRun
 ) -> PlainComparison:
     """Compare the files of both runs in both directions. They are matched by their real paths, because of links."""
     places = {name: Path(os.path.realpath(name)) for name in sorted(results)}
@@ -189,7 +189,7 @@ def _compare_files(
     for name, place in places.items():
         if place not in written:
             only_job.append(name)
-        elif (difference := compare_file(written[place], results[name], clock_ms)) is not None:
+        elif (difference := compare_file(written[place], results[name], run.find_clock_ms(name))) is not None:
             changed[name] = difference
     # An input that was only opened for writing, as a database is, has a copy too.
     opened = written.keys() & {Path(os.path.realpath(name)) for name in run.input_names}

@@ -10,18 +10,18 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import os
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
-from msgspec import UNSET
+from msgspec import UNSET, msgpack
 from msgspec.structs import replace
 
 from quorate import errors
 from quorate.bundle import format as layout
 from quorate.bundle.code_files import is_code
-from quorate.bundle.format import FailedProcess, RunReport
+from quorate.bundle.format import FailedProcess, RecipeStart, RunReport
 from quorate.bundle.large_folder import locate_large_folder
 from quorate.bundle.reader import open_bundle
 from quorate.bundle.startup_code import read_start
@@ -80,7 +80,13 @@ from quorate.publishing.projects.missed_lookups import list_missed_lookups
 from quorate.publishing.projects.probes import assume_absent, list_old_results
 from quorate.publishing.projects.project_results import ProjectRun, save_results
 from quorate.publishing.projects.project_runs import Project, ProjectChoices, open_project
-from quorate.publishing.projects.step_seeds import COMMON_SEED, has_drawn_numbers, list_seeds, record_seeds
+from quorate.publishing.projects.step_starts import (
+    COMMON_SEED,
+    has_drawn_numbers,
+    has_used_start,
+    list_starts,
+    record_starts,
+)
 from quorate.publishing.recipe_runs import JobParts, RecipeRun, read_run
 from quorate.publishing.version_changes import list_version_changes
 from quorate.publishing.writing import FormatAdditions, require_acceptable_recipe
@@ -105,11 +111,11 @@ class _Attempt(NamedTuple):
     candidate: _Candidate
     recipe: RecipeRun
     verdict: Verdict
-    has_own_seeds: bool = True  # otherwise the recipe has other seeds than the run
+    has_own_starts: bool = True  # otherwise the recipe has other seeds or clocks than the run
 
 
 class _Refutation(NamedTuple):
-    """A run that the common seed has failed to confirm. There is no `mismatch` if an earlier command has found that."""
+    """A run that the common start has failed to confirm. There is no `mismatch` if an earlier command found that."""
 
     run: ProjectRun
     candidate: _Candidate
@@ -128,7 +134,8 @@ class ProjectBundleMaker(BundleMaker):
         self._describe_large = cache(lambda stamped: describe_large_inputs(dict(stamped)))
         self._wants_plain_run = False
         self._may_withhold = bool(consent.private_names or consent.decisions.private_outputs)
-        self._may_use_common_seed = False
+        self._has_named_seed = False
+        self._has_fixed_clock = False
         self._refuted: _Refutation | None = None
 
     def extend(self, request: RunRequest, choices: ProjectChoices) -> ProjectChoices:
@@ -137,8 +144,8 @@ class ProjectBundleMaker(BundleMaker):
         if choices.wants_plain_run:
             plain_runs.require_possible(request, is_array=bool(choices.array))
         self._wants_plain_run = choices.wants_plain_run
-        # Results may agree by chance, so the common seed could give away the noise that protects withheld data.
-        self._may_use_common_seed = request.seed is None and not self._may_withhold
+        self._has_named_seed = request.seed is not None
+        self._has_fixed_clock = bool(choices.clock_ms)
 
         def on_drafted(draft: Draft) -> None:
             refuse_in_bundle(draft.origin.private_packages if draft.origin else ())
@@ -176,8 +183,8 @@ class ProjectBundleMaker(BundleMaker):
             files = {path: _strip_notebook(path, view.files[path]) for path in paths}
             with contextlib.suppress(errors.UserError):  # The regular confirmation reports the error.
                 recipe = self._build_recipe(run, JobTree(files, view.times_ns, frozenset(last.folders)))
-                if self._may_use_common_seed and not last.has_own_seeds:
-                    recipe = recipe.with_seeds([COMMON_SEED.hex()])
+                if not last.has_own_starts and (common := self._choose_common_start(record)):
+                    recipe = recipe.with_starts([common])
                 limits = replace(
                     recipe.recipe.limits,
                     memory_bytes=last.memory_bytes,
@@ -207,11 +214,11 @@ class ProjectBundleMaker(BundleMaker):
         Raises a UserError, a JobError or a WorldError.
         """
         agreed = self._ask_first(project, first)
-        attempt = self._prefer_common_seed(project, self._confirm_run(project, first))
-        run, candidate, recipe, verdict, has_own_seeds = attempt
+        attempt = self._prefer_common_start(project, self._confirm_run(project, first))
+        run, candidate, recipe, verdict, has_own_starts = attempt
         (result,) = run.ran.elements
         require_result(result)
-        compare_results(project.record, result, run.input_names, run.packages)
+        compare_results(project.record, result, run.input_names, run.packages, run.find_clock_ms)
         report_differences(project.record, self._progress)
         contents = BundleContents(run, recipe, candidate.placeholders, self._path)
         contents.withhold(self._consent, project.record, project.runner.out)
@@ -256,8 +263,8 @@ class ProjectBundleMaker(BundleMaker):
         paths = [file.path for file in recipe.recipe.inputs]
         memory_bytes = recipe.recipe.limits.memory_bytes
         folders = sorted(candidate.tree.folders)
-        state.last_bundle = LastBundle(os.fsencode(self._path.absolute()), paths, folders, memory_bytes, has_own_seeds)
-        record_seeds(project.record, run.steps, are_published=has_own_seeds and not contents.private)
+        state.last_bundle = LastBundle(os.fsencode(self._path.absolute()), paths, folders, memory_bytes, has_own_starts)
+        record_starts(project.record, run.steps, are_published=has_own_starts and not contents.private)
         project.record.save()
         public = tuple(dict.fromkeys((*contents.public, *([CITATION_FILE] if report.citation else []))))
         made = dataclasses.replace(made, public=public, private=contents.private, derived=contents.derived)
@@ -365,29 +372,42 @@ class ProjectBundleMaker(BundleMaker):
             known.store(project.record)
         return attempt
 
-    def _prefer_common_seed(self, project: Project, confirmed: _Attempt) -> _Attempt:
-        """Try the common seed on the confirmed files, if it has failed only on others. Raises RerunDiffers."""
+    def _prefer_common_start(self, project: Project, confirmed: _Attempt) -> _Attempt:
+        """Try the common start on the confirmed files, if it has failed only on others. Raises RerunDiffers."""
         run, candidate = confirmed.run, confirmed.candidate
         if self._refuted and (self._refuted.run is not run or self._refuted.candidate != candidate):
             self._refuted = None
-            if (attempt := self._try_common_seed(project, run, candidate)) and attempt.verdict.is_confirmed:
+            if (attempt := self._try_common_start(project, run, candidate)) and attempt.verdict.is_confirmed:
                 return attempt
         if self._refuted and (first := self._refuted.mismatch):
-            # The cause may be a race instead of the seed, which only a new run can show.
+            # The cause may be a race instead of the start, which only a new run can show.
             self._checker.spare_runs.clear()
-            second = self._check(project, run, candidate, is_last=False, seeds=[COMMON_SEED]).verdict.mismatch
+            second = self._check_common_start(project, run, candidate).verdict.mismatch
             if second is None or not first.has_bytes_of(second.done):
                 raise describe_difference(first.difference)
-            project.record.state.checks.append(_name_seed_check(run, candidate))
+            project.record.state.checks.append(_name_start_check(run, candidate))
         return confirmed
 
-    def _try_common_seed(self, project: Project, run: ProjectRun, candidate: _Candidate) -> _Attempt | None:
-        """Check the run with the seed that all copies of the project share. Return None if its results need its own."""
-        if not self._may_use_common_seed or self._refuted or has_drawn_numbers(run.steps):
+    def _choose_common_start(self, record: ProjectRecord) -> RecipeStart | None:
+        """Return the seed and the clock that all copies of the project share, if they may replace a run's own."""
+        # Results may agree by chance, so the common seed could give away the noise that protects withheld data.
+        if self._may_withhold or (self._has_named_seed and self._has_fixed_clock):
+            return None
+        seed = None if self._has_named_seed else COMMON_SEED.hex()
+        return RecipeStart(seed, 0 if self._has_fixed_clock else record.state.clock_ms)
+
+    def _check_common_start(self, project: Project, run: ProjectRun, candidate: _Candidate) -> _Attempt:
+        common = self._choose_common_start(project.record)
+        assert common is not None
+        return self._check(project, run, candidate, is_last=False, restart=lambda recipe: recipe.with_starts([common]))
+
+    def _try_common_start(self, project: Project, run: ProjectRun, candidate: _Candidate) -> _Attempt | None:
+        """Check the run with the common start. Return None if its results need its own seeds or clocks."""
+        if not self._choose_common_start(project.record) or self._refuted or any(map(has_used_start, run.steps)):
             return None
         mismatch = None
-        if _name_seed_check(run, candidate) not in project.record.state.checks:
-            attempt = self._check(project, run, candidate, is_last=False, seeds=[COMMON_SEED])
+        if _name_start_check(run, candidate) not in project.record.state.checks:
+            attempt = self._check_common_start(project, run, candidate)
             mismatch = attempt.verdict.mismatch
             if attempt.verdict.reproduced or mismatch is None:
                 return attempt
@@ -403,14 +423,17 @@ class ProjectBundleMaker(BundleMaker):
         elif project.request.seed is None:
             return
         else:
-            is_dependent = has_drawn_numbers(run.steps) or self._differs_with_other_seed(project, confirmed)
+            is_dependent = any(map(has_drawn_numbers, run.steps)) or self._differs_with_other_seed(project, confirmed)
         if is_dependent:
             raise describe_known_seed("the bundle withholds files, and its results depend on random numbers", "seed")
 
     def _differs_with_other_seed(self, project: Project, confirmed: _Attempt) -> bool:
         # The other seed is fixed, so that a passed check is not repeated.
-        other = digest("job seed", *list_seeds(confirmed.run.steps))
-        attempt = self._check(project, confirmed.run, confirmed.candidate, is_last=True, seeds=[other])
+        run = confirmed.run
+        other = digest("job seed", settings_of(run.task.workspace).seed)
+        attempt = self._check(
+            project, run, confirmed.candidate, is_last=True, restart=lambda one: one.with_only_seed(other)
+        )
         return attempt.verdict.mismatch is not None
 
     def _try_run(self, project: Project, run: ProjectRun) -> _Attempt:
@@ -463,16 +486,22 @@ class ProjectBundleMaker(BundleMaker):
         return next((one for one in reversed(attempts) if not _list_old_outputs(one.candidate.tree)), attempts[-1])
 
     def _try_candidate(self, project: Project, run: ProjectRun, candidate: _Candidate, *, is_last: bool) -> _Attempt:
-        """Check the run on the candidate's files, with the common seed if that gives the same bytes."""
-        return self._try_common_seed(project, run, candidate) or self._check(project, run, candidate, is_last=is_last)
+        """Check the run on the candidate's files, with the common start if that gives the same bytes."""
+        return self._try_common_start(project, run, candidate) or self._check(project, run, candidate, is_last=is_last)
 
     def _check(
-        self, project: Project, run: ProjectRun, candidate: _Candidate, *, is_last: bool, seeds: Sequence[bytes] = ()
+        self,
+        project: Project,
+        run: ProjectRun,
+        candidate: _Candidate,
+        *,
+        is_last: bool,
+        restart: Callable[[RecipeRun], RecipeRun] | None = None,
     ) -> _Attempt:
-        """Check the run with its own or with other `seeds`, and retry with more memory for as long as that may help."""
+        """Check the run, and retry with more memory while that may help. `restart` gives it other seeds or clocks."""
         recipe = self._build_recipe(run, candidate.tree)
-        if seeds:
-            recipe = recipe.with_seeds([seed.hex() for seed in seeds])
+        if restart:
+            recipe = restart(recipe)
         recipe = recipe.with_limits(choose_limits(recipe.recipe.limits, run.draft.limits, run.ran, run.wall_ms))
         while True:
             verdict = run_blocking(self._checker.check(run, recipe, project.record))
@@ -481,7 +510,7 @@ class ProjectBundleMaker(BundleMaker):
             # Another failure may be due to a missing placeholder, so try the other candidates before adding memory.
             may_lack_memory = status is RunStatus.MEMORY_LIMIT or (is_last and status is not RunStatus.SUCCESS)
             if not (may_lack_memory and (more := self._add_memory(recipe, run.draft.limits.memory_bytes))):
-                return _Attempt(run, candidate, recipe, verdict, has_own_seeds=not seeds)
+                return _Attempt(run, candidate, recipe, verdict, has_own_starts=not restart)
             recipe = more
 
     def _list_candidates(self, run: ProjectRun) -> Iterator[_Candidate]:
@@ -543,9 +572,9 @@ def _strip_notebook(path: str, content: bytes | LocalFile) -> bytes | LocalFile:
     return strip_outputs(content if isinstance(content, bytes) else Path(content.source).read_bytes())
 
 
-def _name_seed_check(run: ProjectRun, candidate: _Candidate) -> bytes:
-    """Return the record's key for the finding that a run needs its own seeds. Each seed belongs to one real run."""
-    return digest("job seed", *list_seeds(run.steps), *map(os.fsencode, sorted(candidate.tree.files)))
+def _name_start_check(run: ProjectRun, candidate: _Candidate) -> bytes:
+    """Return the record's key for the finding that a run needs its own starts. Each belongs to one real run."""
+    return digest("job seed", msgpack.encode((list_starts(run.steps), sorted(candidate.tree.files))))
 
 
 def _list_old_outputs(tree: JobTree) -> list[str]:

@@ -79,7 +79,7 @@ def add_result(run: ProjectRun, result: Element, record: ProjectRecord) -> Proje
     steps = []
     for name, group in named.items():
         task = replace(run.task, args=run.task.args if name == first else ())
-        task = with_tree(task, tree, replace(settings, steps=group))
+        task = with_tree(task, tree, replace(settings, steps=group, clock_ms=run.task.started_ms))
         written = [path for path in result.files if known.get(name_of(path), first) == name]
         ended = StepInputs(task, {}).describe_result(_describe_execution(result, written))
         steps.append(StepRun(name, task, tree, ended, inputs, lambda file: Path(file.path)))

@@ -66,10 +66,11 @@ def _read_into(record: ProjectRecord) -> Entries:
     predecessors = {}
     for line in read_lock():
         listed.time_zone = listed.time_zone or line.time_zone
+        listed.common_clock_ms = listed.common_clock_ms or line.common_clock_ms
         listed.steps += line.steps
         listed.folder |= line.folder
         listed.packages |= line.packages
-        listed.seed |= line.seed
+        listed.start |= line.start
         for name, result in line.result.items():
             if not _is_in_project(name, top):
                 continue
@@ -89,7 +90,8 @@ def _read_into(record: ProjectRecord) -> Entries:
     record.follow_renamed_scripts({old: new for old, new in predecessors.items() if new in listed.steps})
     _add_committed_contents(record, listed.result.keys())
     state.steps = listed.steps or state.steps
-    state.seeds = listed.seed
+    state.starts = listed.start
+    state.clock_ms = listed.common_clock_ms or state.clock_ms
     if os.path.lexists(LOCK_FILE):
         record.packages = listed.packages
         state.time_zone = listed.time_zone
@@ -133,7 +135,8 @@ def _list_entries(record: ProjectRecord, listed: Entries) -> Entries:
     """Return the entries for the results that are here, and the `listed` ones that only other copies may have."""
     state = record.state
     entries = Entries(time_zone=choose_time_zone(record), steps=state.steps, packages=record.packages or {})
-    entries.seed = {name: published for name, published in state.seeds.items() if not is_gone(published.step)}
+    entries.common_clock_ms = state.clock_ms
+    entries.start = {name: published for name, published in state.starts.items() if not is_gone(published.step)}
     top = _find_top()
     private = _find_private(record, listed)
     for name in private & state.files.keys():  # these leave the lock, so the record must keep them

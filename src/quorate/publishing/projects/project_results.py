@@ -74,6 +74,11 @@ class ProjectRun(NamedTuple):
         """The time that all steps took when they ran."""
         return sum(step.result.done.wall_ms for step in self.steps)
 
+    def find_clock_ms(self, name: str = "") -> int:
+        """Return the clock of the step that has written this result, or else that of the last step."""
+        writers = (step for step in reversed(self.steps) if name in map(name_of, step.outputs))
+        return settings_of(next(writers, self.steps[-1]).task.workspace).clock_ms
+
     def list_recorded(self, kind: str) -> list[str]:
         """Return what the starter has recorded under this kind in any step, sorted."""
         return sorted({text for step in self.steps for text in list_recorded(step.result.done, kind)})
@@ -89,7 +94,8 @@ def save_results(record: ProjectRecord, run: ProjectRun, runner: LocalRunner, ch
     own: list[str] = []
     private: set[str] = set()
     disposable = {path for path in run.view.by_products if not path.endswith(".bbl")}  # people edit a bibliography
-    compared = compare_results(record, run.ran.elements[0], read | set(map(name_of, disposable)), run.packages)
+    unjudged = read | set(map(name_of, disposable))
+    compared = compare_results(record, run.ran.elements[0], unjudged, run.packages, run.find_clock_ms)
 
     equivalent = {name for name, difference in compared.items() if not difference} - read
     for name, file in record.state.files.items():

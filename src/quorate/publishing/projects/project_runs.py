@@ -56,10 +56,11 @@ from quorate.execute.packages.cache import for_each
 from quorate.execute.waiting import run_blocking
 from quorate.files.file_formatting import plural, printable, some
 from quorate.files.job_paths import name_of
+from quorate.files.project_files import SAVED_COMMAND_FILE
 from quorate.files.user_notes import ImportantNote, WaitingNote
 from quorate.model.demands import KNOWN_SEED
 from quorate.model.runs.large_files import LargeFile, LocalFile
-from quorate.model.runs.run_settings import SEPARATE_STEPS_FILE, Step
+from quorate.model.runs.run_settings import SEPARATE_STEPS_FILE, Step, StepStart
 from quorate.model.runs.step_array import ARRAY_FILE, ELEMENTS_FOLDER, StepArray
 from quorate.model.runs.trap import RunStatus
 from quorate.model.units import HOUR_MS, MIB, Millis
@@ -76,7 +77,15 @@ from quorate.publishing.projects.project_lock import open_project_record
 from quorate.publishing.projects.project_packages import ProjectPackages
 from quorate.publishing.projects.project_results import ProjectRun, check_links, review_old_results
 from quorate.publishing.projects.step_results import StepInputs, StepResult, StepRun
-from quorate.publishing.projects.step_seeds import COMMON_SEED, StepSeeds, has_drawn_secrets, list_seeds, with_seeds
+from quorate.publishing.projects.step_starts import (
+    COMMON_SEED,
+    StepStarts,
+    draw_seed,
+    has_drawn_secrets,
+    list_starts,
+    read_present_ms,
+    with_starts,
+)
 from quorate.publishing.projects.tex_files import explain_tex_failure, find_tex_files, list_lacked_by_products
 from quorate.publishing.recipe_runs import require_bundle_terms
 from quorate.scripts.job_files import named_as
@@ -85,6 +94,7 @@ from quorate.scripts.languages.table import LANGUAGE_OF_PROFILE
 from quorate.scripts.request import RunRequest
 from quorate.scripts.settings.host_settings import name_own_zone
 from quorate.scripts.steps.named_files import is_code
+from quorate.texts.strict_parsers import time_text
 
 ALWAYS_MAKE = "QUORATE_ALWAYS_MAKE=1"
 """Makes a `make` that a script starts rebuild all targets, even those that are newer than their sources."""
@@ -98,13 +108,12 @@ _StepEnd = tuple[StepResult, Callable[[LargeFile], Path]]
 class ProjectChoices(NamedTuple):
     """The options of a project run.
 
-    Without `clock_ms`, the clock is that of the project's first run, unless `has_new_clock` is set. `is_forced` runs
+    `clock_ms` is the clock that the user has fixed; without it, a step starts at the present time. `is_forced` runs
     unchanged steps too. The steps do not see the `excluded` files. The first step runs once for each *element* of
     `array`, which is a seed or an input file. `on_drafted` is called once the request has been validated.
     """
 
     clock_ms: int | None = None
-    has_new_clock: bool = False
     is_forced: bool = False
     array: StepArray | None = None
     unsent: Sequence[str] = ()
@@ -136,7 +145,7 @@ class Project:
         self._used = request
         self._choices = choices
         self._packages = ProjectPackages(record, request, runner.progress)
-        self._seeds = StepSeeds(record, must_be_secret=choices.may_withhold)
+        self._starts = StepStarts(record, must_be_secret=choices.may_withhold, is_forced=choices.is_forced)
         self._folders = contextlib.ExitStack()
         self._has_run: set[str] = set()
         self._shares_sandbox = any(request.inputs)  # The steps share one standard input.
@@ -182,7 +191,7 @@ class Project:
         check_links(self.record, request, draft, self.runner)
         if self._choices.is_forced:
             self.record.state.checks.clear()
-        self._set_clock()
+        self.record.save()
         allowance = allowance or RunAllowance(None, self._used.files, self._used.folders)
         return run_until_complete(draft, attempt, self._redraft, self.runner.announce_repeat, allowance)
 
@@ -247,21 +256,11 @@ class Project:
         require_bundle_terms(draft)
         return dataclasses.replace(runnable_here(draft), choices=())
 
-    def _set_clock(self) -> None:
-        state = self.record.state
-        now_ms = time.time_ns() // 10**9 * 1000
-        state.clock_ms = self._choices.clock_ms or (now_ms if self._choices.has_new_clock else state.clock_ms)
-        self.record.save()
-        if abs(now_ms - state.clock_ms) > 12 * HOUR_MS:
-            moment = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(state.clock_ms // 1000))
-            self.runner.progress("clock", f"the steps' clock starts at {moment}; --new-clock sets it to now")
-
     def _prepare(self, usual: Draft) -> ProjectRun:
         """Return the run before its first step, with all that determines its results, wherever it will run."""
         assert usual.origin is not None
-        draft = with_machine_limits(
-            dataclasses.replace(usual, started_ms=Millis(self.record.state.clock_ms)), self.runner.out
-        )
+        started_ms = Millis(self._choices.clock_ms or read_present_ms())
+        draft = with_machine_limits(dataclasses.replace(usual, started_ms=started_ms), self.runner.out)
         draft = self._share_memory(usual, draft)
         task = build_task(draft)
         settings = settings_of(task.workspace)
@@ -303,8 +302,8 @@ class Project:
         self._folders.callback(folder.close)
         task = with_tree(run.task, view.tree, settings_of(run.task.workspace))
         if self._request.seed is None:  # No step runs with this seed. It only tells their stored results apart.
-            task = with_seeds(task, [COMMON_SEED])
-        earlier_seeds = {step.entry_name: step.result.drawn_seed for step in run.steps}
+            task = with_starts(task, [StepStart(COMMON_SEED, 0)])
+        earlier = {step.entry_name: step.result.start for step in run.steps}
         chain = StepChain(replace(task, result_folder=str(folder.path), is_observed=True))
         origin = replace(draft.origin, sent=(*view.drafted, *view.tree.files, *view.tree.folders, *view.hidden))
         run = run._replace(draft=dataclasses.replace(draft, origin=origin), task=task, steps=())
@@ -312,7 +311,7 @@ class Project:
         async with self._open_engine(draft) as get_engine:
             must_stop = False
             while not (chain.is_finished or must_stop):
-                planned = dict(self._plan_step(chain, one, earlier_seeds) for one in chain.prepare_together())
+                planned = dict(self._plan_step(chain, one, run.steps, earlier) for one in chain.prepare_together())
                 pending = list(planned)
                 names = [*map(name_step, chain.groups[len(run.steps)])]
                 ends = {inputs: stored for inputs, stored in planned.items() if stored}
@@ -320,7 +319,9 @@ class Project:
                     skipped += [f"{plural(count, 'element')} of {names[0]}"] if chain.next_folder else names
                 if missing := [inputs for inputs in pending if inputs not in ends]:
                     self._report_skipped(skipped)
+                    self.record.save()  # A cluster's jobs outlive this process.
                     ends |= await self._run_together(await get_engine(), run, chain, missing, watch)
+                    self.record.state.submitted_starts = {}
                 for inputs in takewhile(lambda _: not chain.is_finished, pending):
                     step = await _add_to_chain(chain, names[0], inputs, ends[inputs], watch)
                     run = run._replace(steps=(*run.steps, step))
@@ -328,28 +329,31 @@ class Project:
                 last = run.steps[-len(pending) :]
                 must_stop = not chain.is_finished and self._must_stop(origin, last)
         self._report_skipped(skipped)
-        if self._request.seed is None:
-            run = run._replace(task=with_seeds(task, list_seeds(run.steps)))
-        return self._finish(run, chain, folder)
+        return self._finish(run._replace(task=with_starts(task, list_starts(run.steps))), chain, folder)
 
     def _plan_step(
-        self, chain: StepChain, task: Task, earlier_seeds: Mapping[str, bytes]
+        self, chain: StepChain, task: Task, steps: Sequence[StepRun], earlier: Mapping[str, StepStart]
     ) -> tuple[StepInputs, _StepEnd | None]:
-        """Return the step's inputs with its seed, and its stored result if it need not run.
+        """Return the inputs of the step after `steps` with its start, and its stored result if it need not run.
 
-        A run that is repeated for a bundle keeps its `earlier_seeds`, because the author has seen their results.
+        A run that is repeated for a bundle keeps its `earlier` starts, because the author has seen their results.
         """
         inputs = StepInputs(task, chain.outputs)
         stored = self._load_result(inputs)
+        if start := earlier.get(inputs.entry_name):
+            inputs = inputs.with_start(start)
+            return inputs, self._reuse(inputs, stored)
         array = self._choices.array
-        if self._request.seed is not None or (chain.next_folder and array and array.seeds):
-            return inputs, self._reuse(inputs, stored)
-        if seed := earlier_seeds.get(inputs.entry_name):
-            inputs = inputs.with_drawn_seed(seed)
-            return inputs, self._reuse(inputs, stored)
-        if stored and (recalled := self._seeds.recall(inputs, stored)) and (end := self._reuse(recalled, stored)):
-            return recalled, end
-        return self._seeds.draw(inputs), None
+        has_named_seed = self._request.seed is not None or (chain.next_folder and array and array.seeds)
+        clock_ms = 0 if self._choices.clock_ms else read_present_ms(steps)
+        fresh = StepStart(None if has_named_seed else draw_seed(), clock_ms)
+        if stored and (start := self._starts.recall(fresh, stored)):
+            recalled = inputs.with_start(start)
+            if end := self._reuse(recalled, stored):
+                return recalled, end
+        if self._choices.place.cluster:
+            fresh = self._starts.resume(fresh, task)
+        return inputs.with_start(self._starts.choose(fresh, inputs)), None
 
     async def _run_together(
         self,
@@ -361,6 +365,10 @@ class Project:
     ) -> dict[StepInputs, _StepEnd]:
         """Run one step, or an array's elements. If an element fails, the others finish and are kept."""
         names = some([*map(name_step, chain.groups[len(run.steps)])])
+        clock_ms = settings_of(pending[0].task.workspace).clock_ms
+        if watch and abs(read_present_ms() - clock_ms) > 12 * HOUR_MS:
+            way = f"as in {SAVED_COMMAND_FILE}" if self._choices.clock_ms else "as before; --force sets it to now"
+            self.runner.progress("clock", f"of {names} starts at {time_text(clock_ms)}, {way}")
         if not chain.next_folder:
             if watch and chain.groups[1:]:
                 self.runner.progress("running", WaitingNote(names))
@@ -422,16 +430,15 @@ class Project:
         async with contextlib.AsyncExitStack() as stack:
             beside = []
             if watch and not self._choices.place.cluster and (work := self._choices.beside_step):
-                if inputs.drawn_seed:
-                    run = run._replace(task=with_seeds(run.task, [*list_seeds(run.steps), inputs.drawn_seed]))
+                run = run._replace(task=with_starts(run.task, [*list_starts(run.steps), inputs.start]))
                 beside.append(asyncio.ensure_future(work(run, self.record, engine, chain.make_step_folder())))
                 stack.push_async_callback(cancel_all, beside)
             running = engine.run(task)
             result = inputs.describe_result(await (watched(running, glimpse, watch) if watch else running))
             await asyncio.gather(*(beside if result.done.status is RunStatus.SUCCESS else ()))
         require_unchanged([file for file in task.local_files if file.path in result.read])
-        if self._seeds.discard_if_misused(inputs, result):
-            raise RunAgain(self._used, reason="this is not the published run, so it gets a fresh seed")
+        if reason := self._starts.discard_if_misused(inputs, result):
+            raise RunAgain(self._used, reason=reason)
         self._has_run.add(inputs.entry_name)
         if result.done.status is RunStatus.SUCCESS:
             self.record.store(inputs.entry_name, result)

@@ -22,6 +22,7 @@ from quorate.execute.native.edition_starter import settings_of
 from quorate.execute.native.step_chain import JobTree, list_outputs, list_recorded, read_tree, with_settings
 from quorate.files.job_paths import JobFolders, name_of
 from quorate.model.runs.large_files import LargeFile, LocalFile
+from quorate.model.runs.run_settings import NO_START, StepStart
 from quorate.publishing.project_view import is_users_file, list_parents
 
 RECORDED_PATHS_MAX = 5000
@@ -38,7 +39,7 @@ class StepResult(msgspec.Struct, frozen=True):
     `tested` the size and time. `visible` has all paths that the step could see, and `used` the directories it needed. A
     path that appears or disappears matters if it is in `created`, or matches `listings` or `sought`. `missing` and
     `unset` are the absolute paths and the variables that any process of the step has looked for in vain.
-    `programs` names what those processes ran. `drawn_seed` is the step's seed, unless the user has named that.
+    `programs` names what those processes ran. `start` has the step's seed and clock, unless the user named them.
     """
 
     key: bytes
@@ -54,7 +55,7 @@ class StepResult(msgspec.Struct, frozen=True):
     missing: tuple[str, ...] = ()
     unset: tuple[str, ...] = ()
     programs: tuple[str, ...] = ()
-    drawn_seed: bytes = b""
+    start: StepStart = NO_START
 
     def list_matches(self, paths: Collection[str]) -> list[str]:
         """Return the paths that match a directory listing or glob of the step."""
@@ -94,18 +95,18 @@ class StepInputs:
         self._settings = settings_of(task.workspace)
         paths = [*filter(is_users_file, self.tree.files), *self.tree.folders]
         self._visible = frozenset({*paths, *list_parents(paths)})
-        self.drawn_seed = b""
+        self.start = NO_START
         named = (self._settings.steps, task.args, self._settings.seed)
         self.entry_name = digest("step", msgspec.msgpack.encode(named)).hex()
-        """The name of the step's last result in the project's record. A drawn seed does not change it."""
+        """The name of the step's last result in the project's record. Its `start` does not change it."""
 
-    def with_drawn_seed(self, seed: bytes) -> StepInputs:
-        """Return the inputs of the same step with another seed."""
-        seeded = copy.copy(self)
-        seeded.task = with_settings(self.task, seed=seed)
-        seeded._settings = replace(self._settings, seed=seed)
-        seeded.drawn_seed = seed
-        return seeded
+    def with_start(self, start: StepStart) -> StepInputs:
+        """Return the inputs of the same step with another seed and clock."""
+        started = copy.copy(self)
+        started.task = with_settings(self.task, **start.changes)
+        started._settings = replace(self._settings, **start.changes)
+        started.start = start
+        return started
 
     def compute_key(self) -> bytes:
         """Return the digest of everything that the step depends on except the user's files.
@@ -159,7 +160,7 @@ class StepInputs:
             missing=seen.missing if seen else (),
             unset=seen.unset if seen else (),
             programs=seen.programs if seen else (),
-            drawn_seed=self.drawn_seed,
+            start=self.start,
         )
 
     def is_unchanged(self, earlier: StepResult) -> bool:

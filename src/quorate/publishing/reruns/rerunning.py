@@ -579,7 +579,7 @@ def draw_sample(run: RecipeRun, count: int) -> tuple[RecipeRun, tuple[str, ...]]
     others = {step.path for step in later} - {first.path}
     times = tuple(one for one in settings.file_times if one.path not in others)
     run = run.with_native_settings(steps=(first,), file_times=times)
-    if settings.later_seeds:  # Like the job, an element beyond the list has the first seed.
-        seeds = settings.seeds
-        run = run.with_seeds([seeds[index] if index < len(seeds) else settings.seed for index in drawn])
+    # Like in the job, an element has the first one's seed and clock unless it has its own.
+    starts = [run.with_starts(run.starts[index : index + 1] or run.starts).starts[0] for index in drawn]
+    run = run.with_starts(starts)
     return dataclasses.replace(run, files={**run.files, ARRAY_FILE: msgspec.json.encode(sample)}), sample.folders

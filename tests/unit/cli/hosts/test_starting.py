@@ -15,7 +15,6 @@ from quorate.cli.options.bundle_options import InputOptions, RerunOptions, RunRe
 from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.options.job_options import JobOptions
 from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused, UnsentFiles, UserError, WorldError
-from quorate.publishing.project_record import read_clock_ms
 from quorate.scripts.request import RunRequest
 
 PENDING = [("alive", "another login node"), ("exit", "0")]
@@ -89,7 +88,7 @@ def test_the_host_gets_the_clock_of_the_project_and_the_names_of_unsent_files(ho
     write({".env": "KEY=1"})
     start(clock_ms=5000)
     order = msgspec.msgpack.decode((hosted.folder / "order").read_bytes(), type=Order)
-    assert order.clock_ms == read_clock_ms() == 5000
+    assert order.clock_ms == 5000
     assert ".env" in order.options[1]["unsent"]
     assert "not sent: .env" in capfd.readouterr().err
 
