@@ -24,7 +24,7 @@ SOURCES_FORMAT: Final = "quorate bundle 3"
 """Format 3 adds bundled source archives, bioconda and the package origin `address` (another repository). A bundle that
 needs none of these keeps an older format, which release 0.5.0 can read."""
 FOURTH_FORMAT: Final = "quorate bundle 4"
-"""Format 4 adds a seed and a clock for each step, withheld seeds, and the tree of the inputs."""
+"""Format 4 adds a seed and a clock for each step, withheld seeds, and the trees of the inputs and the result."""
 FORMATS = (FORMAT, REPORT_FORMAT, SOURCES_FORMAT, FOURTH_FORMAT)
 RECIPE = "recipe.json"
 OUTCOME = "outcome.json"
@@ -261,7 +261,7 @@ class RecipeLink(Document, frozen=True):
 
 
 class RecipeTree(Document, frozen=True):
-    """The `InputTree` of the run."""
+    """The `InputTree` of the run, or what its result has besides the content of files."""
 
     executables: FilePaths
     folders: FilePaths
@@ -420,6 +420,7 @@ class RunOutcome(Document, frozen=True):
 
     From format 2 on, it has a `report`, and may have a `log` with the standard error. Neither is a result: progress
     bars and warnings may differ between equal runs. It may also have a `crate`, the RO-Crate metadata for archives.
+    If the recipe has a tree, `tree` has the result's executable files, empty directories and links, if there are any.
     """
 
     status: Annotated[str, msgspec.Meta(max_length=64)]
@@ -429,6 +430,7 @@ class RunOutcome(Document, frozen=True):
     report: RunReport | msgspec.UnsetType = msgspec.UNSET
     log: Content | msgspec.UnsetType = msgspec.UNSET
     crate: Content | msgspec.UnsetType = msgspec.UNSET
+    tree: RecipeTree | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def withheld(self) -> tuple[OutputFile, ...]:
@@ -555,6 +557,8 @@ def decode_outcome(data: bytes, recipe: Recipe) -> RunOutcome:
         raise BadBundle("the run did not succeed, and a bundle may record only a successful run", field=OUTCOME)
     if recipe.withholds_seeds and not (recipe.withheld or outcome.withheld):
         raise BadBundle("the bundle withholds its seeds but no file, so nobody could rerun it", field=RECIPE)
+    if outcome.tree and not recipe.tree:
+        raise BadBundle("the result has a tree, but the inputs have none", field=OUTCOME)
     if recipe.format != FORMAT:
         _require_report(outcome, recipe)
     elif outcome.report or outcome.log or outcome.crate or outcome.withheld:

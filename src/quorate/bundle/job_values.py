@@ -29,6 +29,7 @@ from quorate.bundle.format import (
 from quorate.bundle.wasm_starter import build_starter
 from quorate.errors import BadBundle, OtherVersion, QuorateError
 from quorate.execute.runtimes.published import PublishedRuntime, runtime_of
+from quorate.execute.trees.result_trees import ResultTree, read_result_tree
 from quorate.model.job_parts.dataset import DataSet
 from quorate.model.locks.environment_lock import CondaPackage, EnvironmentLock
 from quorate.model.locks.source_lock import PackageBuild, SourceLock, decode_lock, make_source
@@ -149,6 +150,26 @@ def build_input(
 def describe_tree(tree: InputTree) -> RecipeTree:
     links = tuple(RecipeLink(link.path, link.target) for link in tree.symlinks)
     return RecipeTree(tree.executables, tree.folders, links)
+
+
+def describe_result_tree(record: bytes) -> RecipeTree | msgspec.UnsetType:
+    """Return the `tree` of an outcome from its run's record. Raises MalformedBytes.
+
+    It omits what has happened to inputs, because a bundle has only those that its run needs.
+    """
+    tree = read_result_tree(record)
+    links = tuple(RecipeLink(*pair) for pair in sorted(tree.links.items()))
+    return (
+        RecipeTree(tree.executables, tree.folders, links)
+        if tree.executables or tree.folders or links
+        else msgspec.UNSET
+    )
+
+
+def build_result_tree(tree: RecipeTree | msgspec.UnsetType) -> ResultTree:
+    if not tree:
+        return ResultTree()
+    return ResultTree(tree.executables, folders=tree.folders, links={link.path: link.target for link in tree.symlinks})
 
 
 def _build_tree(tree: RecipeTree) -> InputTree:

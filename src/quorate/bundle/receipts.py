@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from quorate.bundle.format import INPUTS, STDOUT, WHEELS, NativeRuntime, ReceiptFile, Recipe, decode_document
-from quorate.bundle.job_values import build_input, build_lock, find_runtime
+from quorate.bundle.job_values import build_input, build_lock, describe_result_tree, find_runtime
 from quorate.bundle.reader import Bundle
 from quorate.crypto.commitments import salted
 from quorate.crypto.data_sealing import DataCipher
@@ -205,9 +205,10 @@ def _is_output_of(bundle: Bundle, receipt: Receipt, file: ReceiptFile) -> bool:
     plain = _encode_within_limit(Output(outcome.status, outcome.exit_code, bundle.read(STDOUT), ordered))
     try:
         check_result(receipt, plain or b"", file.out_key)
+        has_its_tree = not bundle.recipe.tree or outcome.tree == describe_result_tree(file.run_record)
     except QuorateError:
         return False
-    return plain is not None
+    return plain is not None and has_its_tree
 
 
 def _encode_within_limit(value: Value) -> bytes | None:

@@ -15,6 +15,7 @@ import signal
 import sys
 import threading
 import time
+from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 from typing import TypeVar
@@ -31,7 +32,9 @@ from quorate.client.local.places import Place
 from quorate.errors import DiskFull, QuorateError
 from quorate.execute.slurm import commands
 from quorate.execute.slurm.cluster import Cluster
+from quorate.execute.trees.result_trees import ResultTree
 from quorate.files.project_files import LOCK_FILE
+from quorate.model.runs.workspace import path_problem
 
 BEAT_S = 1  # the interval between touches of the heartbeat file `alive`
 _Options = TypeVar("_Options")
@@ -60,9 +63,21 @@ def _run(order: Order, tree: Path, output: OutputOptions) -> int:
         return run_steps(order.words, options, wanted, output, choices)
     finally:
         (tree / messages.OWN_FILES).write_bytes(ProjectRecord().export_own_files())
+        (tree / messages.TREE).write_bytes(_describe_tree(wanted.saved, tree / messages.PROJECT).encode_entry())
         # The lock file is not returned. The user's machine updates its own lock file, and decides what is private.
         Path(LOCK_FILE).unlink(missing_ok=True)
         agent.HostedRun(tree.parent.name).record_results(wanted.saved)
+
+
+def _describe_tree(saved: Sequence[Path], top: Path) -> ResultTree:
+    """Return what the run has saved below `top` besides files."""
+    places = {os.path.relpath(place, top.resolve()): place for place in saved}
+    places = {path: places[path] for path in sorted(places) if not path_problem(path)}
+    return ResultTree(
+        folders=tuple(path for path, place in places.items() if place.is_dir() and not place.is_symlink()),
+        links={path: os.readlink(place) for path, place in places.items() if place.is_symlink()},
+        deleted=tuple(path for path, place in places.items() if not os.path.lexists(place)),
+    )
 
 
 def _rerun(order: Order, tree: Path, output: OutputOptions) -> int:

@@ -224,6 +224,10 @@ def _list_settings(side: _Side) -> dict[str, object]:
         details["seed"] = details["parts"].pop("unseeded_random", None)
     settings["variables"] = shlex.join(recipe.variables)
     settings["clock"] = time_text(recipe.clock_ms)
+    for name, tree in (("inputs", recipe.tree), ("results", side.bundle.outcome.tree)):
+        details[f"executable {name}"] = list(tree.executables if tree else ())
+        details[f"links among the {name}"] = [(link.path, link.target) for link in (tree.symlinks if tree else ())]
+    details["empty directories among the results"] = list(left.folders if (left := side.bundle.outcome.tree) else ())
     details["separate_steps"] = SEPARATE_STEPS_INPUT in recipe.inputs
     details |= {f"limit on {name}": value for name, value in msgspec.structs.asdict(recipe.limits).items()}
     return settings | {name.replace("_", " "): value for name, value in details.items()}

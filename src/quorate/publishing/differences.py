@@ -29,6 +29,7 @@ from quorate.client.results.large_files import (
     measure_content,
 )
 from quorate.client.results.result_diff import count_common_bytes, text_near
+from quorate.execute.trees.result_trees import read_result_tree
 from quorate.files.file_formatting import plural, printable
 from quorate.files.job_paths import name_of
 
@@ -117,6 +118,20 @@ def find_differences(
             yield Difference(f"{name} is new", path)
         elif _differ(old_files[path], new_files[path]):
             yield _compare(name, path, old_files[path], new_files[path])
+    old_kinds, new_kinds = _describe_entries(first), _describe_entries(again)
+    reported = {*old_files, *withheld} ^ new_files.keys()
+    for path in sorted({path for path, _ in old_kinds.items() ^ new_kinds.items()} - reported):
+        was, now = (
+            kinds.get(path, "a plain file" if path in new_files else "absent") for kinds in (old_kinds, new_kinds)
+        )
+        yield Difference(printable(f"{name_of(path)!r} was {was}, and is {now} now"), path)
+
+
+def _describe_entries(run: Element) -> dict[str, str]:
+    """Return what the result has at each path that is no plain file."""
+    tree = read_result_tree(run.record)
+    links = {path: f"a link to {target!r}" for path, target in tree.links.items()}
+    return dict.fromkeys(tree.executables, "executable") | dict.fromkeys(tree.folders, "an empty directory") | links
 
 
 def compare_contents(name: str, old: bytes | Path, new: bytes | Path) -> Difference:

@@ -45,6 +45,7 @@ from quorate.client.local.places import HERE, Place, Watch
 from quorate.client.records.clock_and_seed_check import has_drawn_secrets
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
+from quorate.client.results.tree_entries import describe_lost
 from quorate.client.run_loop import run_until_complete
 from quorate.client.wall_clock import now_ms
 from quorate.execute.waiting import run_blocking
@@ -238,6 +239,7 @@ class BundleMaker:
         """Run the recipe as a reader will, and write the bundle if the result equals the successful `first` run."""
         run = first.recipe
         (result,) = first.ran.elements
+        require_no_losses(first.draft, first.ran)
         run.require_unchanged_inputs()
         withholding.require_no_copies(run, result.written, result.files)
         _require_rebuilt_targets(result)
@@ -288,8 +290,7 @@ class BundleMaker:
         large = stamp_local_files(draft.local_files)
         require_space_beside(self._path, sum(file.size_bytes for file in large.values()))
         run = read_run(JobParts(core_here(draft), draft.module, draft.input), describe_large_inputs(large))
-        # The outcome of a bundle has no tree, so only a receipt could vouch for one.
-        run = dataclasses.replace(run, large=large, recipe=msgspec.structs.replace(run.recipe, tree=msgspec.UNSET))
+        run = dataclasses.replace(run, large=large)
         paths = self._find_withheld_paths(draft, run)
         if paths:
             self._salts = withholding.choose_salts(withholding.opening_beside(self._path), paths)
@@ -405,6 +406,14 @@ def require_typed_programs(words: Sequence[str], then: Sequence[str]) -> None:
         require_program(words[0], words[1:], is_first=True)
     for command in then:
         require_program(*split_command(command), is_first=False)
+
+
+def require_no_losses(draft: Draft, ran: RanHere) -> None:
+    """Raise InvalidField if the run has left what no result can contain, unless the user has accepted that."""
+    if lost := RunRecord(draft.origin, ran.elements).list_unaccepted_losses():
+        error = describe_lost(lost)
+        error.message = f"no bundle was written, because {error.message.partition(';')[0]}"
+        raise error
 
 
 def require_result(result: Element) -> None:

@@ -28,6 +28,7 @@ from quorate.files.job_paths import name_of
 from quorate.files.operating_system import FILE_MODE
 from quorate.files.private import make_private_folder
 from quorate.files.replacement import open_replacement
+from quorate.files.undo import hash_link
 from quorate.files.user_cache import cache_folder
 from quorate.model.runs.run_settings import StepKind, StepStart
 from quorate.model.runs.step_array import ELEMENTS_MAX
@@ -218,6 +219,8 @@ class ProjectRecord:
     def recognize(self, name: str) -> bytes:
         """Return the digest of the recorded result that the file contains, or empty bytes if it contains none."""
         own = self.state.files.get(name)
+        if own and os.path.islink(name):
+            return sha256 if (sha256 := hash_own_link(os.readlink(name))) in own.digests else b""
         if own is None or not (stamp := _read_stamp(name)):
             return b""
         if stamp == own.stamp:
@@ -352,6 +355,10 @@ def find_saved_command(request: RunRequest) -> SavedCommand | None:
 def hash_file(name: str | Path) -> bytes:
     with open(name, "rb") as file:
         return hashlib.file_digest(file, "sha256").digest()
+
+
+def hash_own_link(target: str) -> bytes:
+    return hashlib.sha256(hash_link(target)).digest()
 
 
 def is_gone(step: str) -> bool:

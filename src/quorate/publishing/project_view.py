@@ -16,11 +16,14 @@ from itertools import chain, islice
 from pathlib import Path
 from typing import NamedTuple
 
+from quorate.client.drafting.input_tree import is_executable
 from quorate.client.records.draft_origin import Origin
 from quorate.environments.projects.own_package import find_own_package
 from quorate.environments.projects.project import folders_above
 from quorate.execute.native.step_chain import JobTree
 from quorate.execute.packages.debian import TEXLIVE
+from quorate.execute.trees.input_trees import list_with_parents
+from quorate.execute.trees.step_trees import is_below_any
 from quorate.files.job_paths import OUTSIDE, name_of
 from quorate.files.project_files import LOCK_FILE
 from quorate.guest.starter import SENT_DOWNLOADS
@@ -111,7 +114,8 @@ def show_project(
     room_bytes = INLINE_ROOM_BYTES - sum(len(content) for content in files.values() if isinstance(content, bytes))
     room_bytes = min(room_bytes, COPIES_BYTES_MAX)
     earlier = (name_of(path) for path in record.list_inputs(scripts))
-    for name in (*earlier, *_walk_project(), *_list_tracked_outside()):
+    walked = list(_walk_project())
+    for name in (*earlier, *walked, *_list_tracked_outside()):
         path = job.path_of(name.removesuffix("/"))
         if path_problem(path) or path in files or path in hidden or not is_users_file(f"{path}/"):
             continue
@@ -122,6 +126,8 @@ def show_project(
             sources[path] = Path(name)
             room_bytes -= len(found[0]) if isinstance(found[0], bytes) else 0
     hidden |= {path for path in (*files, *folders) if f"{path}/".startswith(tops)} | {top[:-1] for top in tops}
+    old_links = {job.path_of(name) for name in own if os.path.islink(name)} - named
+    hidden |= {path for path in (*files, *folders) if is_below_any(path, old_links)}
     # Include hidden files: the .aux file that identifies the other by-products may be hidden as an old result.
     by_products = _choose_by_products({*files, *hidden}, origin, record).intersection(files) - named
     hidden |= by_products
@@ -137,9 +143,22 @@ def show_project(
     taken = {path for path in files if path in parents and path not in drafted.files}
     taken |= {path for path in (*files, *folders) if not drafted.files.keys().isdisjoint(list_parents([path]))}
     tree = JobTree(files, times_ns, frozenset(folders - hidden - taken - files.keys())).without(taken)
+    tree = _add_links_and_modes(tree, sources, {name for name in walked if name not in hidden})
     return ProjectView(
         tree, sources, named, frozenset(drafted.files), frozenset(hidden), by_products, list_given(request)
     )
+
+
+def _add_links_and_modes(tree: JobTree, sources: dict[str, Path], walked: Collection[str]) -> JobTree:
+    """Add the executable bits, and the links whose destinations the run sees. Their copies join the `sources`."""
+    tree = tree._replace(executables=frozenset(path for path, source in sources.items() if is_executable(source)))
+    own = (path for path, source in sources.items() if source == Path(path))
+    paths = {*walked, *(parent for path in own for parent in list_with_parents(path))}
+    found = {path: os.readlink(path) for path in paths if os.path.islink(path) and not path_problem(path)}
+    usable = (tree.with_copies(found) or tree).describe_inputs().symlinks
+    linked = tree.with_copies({link.path: link.target for link in usable}) or tree
+    sources |= {path: Path(path) for path in linked.files.keys() - tree.files.keys()}
+    return linked
 
 
 def _choose_by_products(paths: Collection[str], origin: Origin, record: ProjectRecord) -> frozenset[str]:

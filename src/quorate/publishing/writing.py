@@ -27,6 +27,7 @@ from quorate.bundle.format import (
     require_portable_paths,
     sha256_of,
 )
+from quorate.bundle.job_values import describe_result_tree
 from quorate.bundle.large_folder import StampedFile
 from quorate.bundle.listing import is_bundle
 from quorate.bundle.reader import Bundle, open_bundle
@@ -147,7 +148,9 @@ def describe_outcome(result: Element, salts: Mapping[str, str] = {}) -> RunOutco
         else OutputFile(path, hash_content(content).hex(), measure_content(content), isinstance(content, LargeContent))
         for path, content in sorted(list_contents(result.files).items())
     )
-    return RunOutcome(result.status, result.exit_code, content_of(result.written), files)
+    return RunOutcome(
+        result.status, result.exit_code, content_of(result.written), files, tree=describe_result_tree(result.record)
+    )
 
 
 def publish(

@@ -177,6 +177,7 @@ const outcome = object({
   report: orDefault<RunReport | null>(report, null),
   log: orDefault<Recipe["stdin"] | null>(object(content), null),
   crate: orDefault<Recipe["stdin"] | null>(object(content), null),
+  tree: orDefault<TypeOf<typeof tree> | null>(tree, null),
 });
 
 const dataSet = object({ key: digest, paths, chunks: list(digest, CHUNKS_MAX) });
@@ -271,6 +272,8 @@ export function decodeOutcome(data: Bytes, recipe: Recipe): Outcome {
     throw new BadBundle("the run did not succeed", { field: OUTCOME });
   if (withholdsSeeds(recipe) && !withheldFiles([...recipe.inputs, ...decoded.files]).length)
     throw new BadBundle("the bundle withholds its seeds but no file, so nobody could rerun it", { field: RECIPE });
+  if (decoded.tree && !recipe.tree)
+    throw new BadBundle("the result has a tree, but the inputs have none", { field: OUTCOME });
   if (recipe.format !== FORMAT) requireReport(decoded, recipe);
   else if (decoded.report || decoded.log || decoded.crate || withheldFiles(decoded.files).length)
     throw new BadBundle("a bundle of format 1 cannot have a report, a log or a withheld output", { field: OUTCOME });

@@ -6,7 +6,7 @@ import { blobDigest, digest, keyed, valueDigest } from "../crypto/digests.js";
 import { BadBundle, InvalidField, MalformedBytes, TooLarge } from "../generated/errors.js";
 import type { DataSet, Job, JobCore, Receipt, RunFile } from "../generated/values.js";
 import { sum } from "../model/amounts.js";
-import { type Bytes, NONE, among, hex, same } from "../model/bytes.js";
+import { type Bytes, NONE, among, compare, hex, same } from "../model/bytes.js";
 import { decode, decodeUntyped, encode, sizeMax } from "../model/codec.js";
 import { refuseOtherRelease } from "../receipt/newer.js";
 import type { ReceiptCheck } from "../receipt/report.js";
@@ -16,6 +16,7 @@ import type { Facts } from "./facts.js";
 import {
   INPUTS,
   OUTPUTS,
+  type Outcome,
   type ReceiptFile,
   type Recipe,
   STDIN,
@@ -194,11 +195,25 @@ async function isInputOf(bundle: Bundle, job: Job, file: ReceiptFile, facts: Fac
   return !file.salt.length && !file.out_key.length && same(blobDigest(plain), job.input_digest);
 }
 
+/** Return whether the outcome has the executable files, directories and links of the run's record. */
+function hasTreeOf({ tree }: Outcome, record: Bytes): boolean {
+  const words = new TextDecoder().decode(record).split("\0");
+  const at = words.findIndex((word, index) => word === "tree" && index % 2 === 0);
+  try {
+    const { executables = [], folders = [], links = {} } = JSON.parse(at < 0 ? "{}" : words[at + 1]);
+    const shown = (tree?.symlinks ?? []).map(({ path, target }) => [path, target]);
+    const recorded = [executables, folders, Object.entries(links).sort(([one], [other]) => compare(one, other))];
+    return JSON.stringify(recorded) === JSON.stringify([tree?.executables ?? [], tree?.folders ?? [], shown]);
+  } catch {
+    return false;
+  }
+}
+
 async function isOutputOf(bundle: Bundle, receipt: Receipt, job: Job, file: ReceiptFile): Promise<boolean> {
   const { outcome } = bundle;
   const zipped = zippedFiles(outcome.files);
   const sizeBytes = sum([outcome.stdout, ...zipped].map(({ size_bytes }) => size_bytes!));
-  if (withheldFiles(outcome.files).length) return false;
+  if (withheldFiles(outcome.files).length || (bundle.recipe.tree && !hasTreeOf(outcome, file.run_record))) return false;
   if (sizeBytes > sizeMax("output") || outcome.files.some(({ path }) => [RUN_RECORD, LARGE_RESULTS].includes(path)))
     return false;
   const files = await readFiles(bundle, OUTPUTS, zipped);

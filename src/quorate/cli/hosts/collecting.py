@@ -23,7 +23,10 @@ from quorate.cli.hosts.messages import MADE, OUT, PROJECT, FileEntry
 from quorate.cli.hosts.tickets import Ticket
 from quorate.cli.terminal import confirmation, render
 from quorate.cli.terminal.publishing_notes import print_progress
-from quorate.client.results.result_files import require_folders
+from quorate.client.results.array_elements import Element
+from quorate.client.results.result_files import MayReplace, OwnRules, describe_unreplaced, require_folders, save_files
+from quorate.client.results.run_entries import list_entries
+from quorate.client.results.tree_writing import set_executable
 from quorate.files.file_formatting import some
 from quorate.files.private import make_private_folder
 from quorate.files.replacement import open_replacement
@@ -62,8 +65,13 @@ def collect(connection: Connection, ticket: Ticket, code: int, out: Path | None,
         if messages.OWN_FILES in needed:  # first, or an interruption could leave results that look like inputs
             record.import_own_files((folder / messages.OWN_FILES).read_bytes())
         _save({path: one for path, one in targets.items() if path in needed}, folder, results, ticket, record)
+        for path in targets.keys() - needed.keys():
+            set_executable(targets[path], results[path].is_executable)
+        unsaved = _save_tree((folder / messages.TREE).read_bytes(), ticket, out) if messages.TREE in needed else None
         ticket.is_collected = True  # set now, so that a new run can start if the user declines to publish
         ticket.save()
+        if unsaved:
+            raise unsaved
         if ticket.report:
             _save_report(folder / messages.REPORT, ticket, out, is_json=is_json)
         if ticket.owes_bundle and not code:
@@ -151,9 +159,31 @@ def _save(
         with (folder / path).open("rb") as source, open_replacement(place, mode=mode, sync=None) as file:
             shutil.copyfileobj(source, file)
         (folder / path).unlink()
+        set_executable(place, results[path].is_executable)
         os.utime(place, ns=(results[path].modified_ns,) * 2)
     if renamed:
         render.note_field("note", f"you have changed files since the run began, so their results are {some(renamed)}")
+
+
+def _save_tree(record: bytes, ticket: Ticket, out: Path | None) -> errors.InvalidField | None:
+    """Make the run's links and empty directories, and delete what it has deleted. Return the error for any other."""
+    top = Path(ticket.places[PROJECT])
+    entries = list_entries(Element(0, "success", 0, b"", {}, record), with_deleted=not (out or ticket.is_collected))
+
+    def right(path: str, place: Path) -> MayReplace:
+        if place.is_symlink() or not place.is_file():
+            return "yes"
+        present = messages.describe_files({f"{PROJECT}/{path}": place}, ticket.sent)
+        return "no" if messages.list_changed(present, ticket.sent) else "yes"
+
+    rules = OwnRules(is_local=True, is_sent=lambda path: f"{PROJECT}/{path}" in ticket.sent)
+    return (
+        describe_unreplaced(
+            save_files(entries, out or top, right, rules=rules), f"type quorate result {ticket.id} --out DIR"
+        )
+        if entries
+        else None
+    )
 
 
 def _publish(fetched: Path, ticket: Ticket, *, is_json: bool) -> dict[str, Any]:

@@ -19,6 +19,8 @@ PROJECT, GIVEN, MADE, OUT = "project", "given", "made", "out"
 """The directories for: the project's copy, other inputs, outputs for the user to sign or merge, and a rerun's --out."""
 BUNDLE, SIGNATURE, OWN_FILES = f"{MADE}/bundle.zip", f"{MADE}/signature", f"{MADE}/own-files"
 REPORT = f"{MADE}/report.html"
+TREE = f"{MADE}/tree"
+"""The record entry of a `ResultTree` with the links, empty directories and deletions in the project's copy."""
 PIECE_BYTES = 2**21
 State: TypeAlias = Literal["absent", "running", "ended", "cancelled", "lost"]
 

@@ -181,7 +181,7 @@ def run_steps(
             foreground.on_interruption("interrupted; the same command continues without repeating the finished steps")
             saved = save_results(project.record, runs[-1], runner, record)
             if hosted:
-                hosted.saved.extend(file.place for file in saved if file.how not in ("withheld", "equivalent"))
+                hosted.saved.extend(file.place for file in saved if file.how not in ("withheld", "equivalent", "lost"))
             return saved
 
         def publish() -> dict[str, Any]:
@@ -252,6 +252,9 @@ class _WebAssemblyMaker(BundleMaker):
         super().__init__(path, consent.withheld, progress)
         self._consent = consent._replace(can_withhold=False)
         self._agreed: set[PublicFile] = set()
+
+    def run_first(self, request: RunRequest, runner: LocalRunner) -> FirstRun:
+        return super().run_first(dataclasses.replace(request, has_tree=True), runner)
 
     def review_found(self, files: Sequence[PublicFile]) -> None:
         require_consent(files, self._consent, self._agreed)

@@ -44,6 +44,7 @@ from quorate.client.results.unchecked_saving import keep_unchecked
 from quorate.errors import DiskFull, InvalidField, JobFailed, ReplaceFix, UnsentFiles, UserError, WorldError
 from quorate.execute.engine import Glimpse
 from quorate.execute.kinds import is_revised, kind_of
+from quorate.execute.trees.result_trees import read_result_tree
 from quorate.home.config import home_folder, load_config
 from quorate.model.contracts.contract_call import CALL_OUTCOME
 from quorate.model.program import NATIVE
@@ -212,8 +213,9 @@ def deliver_local_run(
         error = trap or error
     notes = record.notes()  # before saving, or saved files would be reported as missing inputs
     publish: Callable[[], dict[str, Any]] = make_bundle if make_bundle and not error else dict
-    if make_bundle and not error and draft.local_files and (where.folder is not None or where.save is None):
-        # Publish before saving: a result may overwrite a large input, and the bundle needs its original content.
+    may_overwrite = draft.local_files and (where.folder is not None or where.save is None)
+    if make_bundle and not error and (may_overwrite or read_result_tree(parts[0].record).deleted):
+        # Publish before saving: a result may overwrite or delete an input, and the bundle needs its original content.
         publish = _publish_early(publish)
     saved = _save(parts, where, record) if where.saves_files else []
     if parts[0].unchecked:

@@ -37,6 +37,7 @@ from quorate.client.results.large_files import (
 )
 from quorate.execute.native.array_elements import PRINTED_FILE, move_path
 from quorate.execute.native.step_chain import list_outputs
+from quorate.execute.trees.result_trees import read_result_tree
 from quorate.files.file_formatting import plural, printable, some
 from quorate.files.job_paths import OUTSIDE, name_of
 from quorate.files.user_notes import ImportantNote, WaitingNote
@@ -310,7 +311,9 @@ class BundleContents:
         recipe = self._recipe
         if not (search := self._prepare_search(progress)):
             return Findings({}, [])
-        names = list_undisclosed(map(name_of, self._result.files), disclosed)
+        tree = read_result_tree(self._result.record)
+        paths = (*self._result.files, *tree.folders, *tree.links)
+        names = list_undisclosed((*map(name_of, paths), *tree.links.values()), disclosed)
         if leak := search.search_names(names):
             text = f"the names of the outputs, which are always public, repeat {leak.what} of {printable(leak.source)}"
             fix = "let the script number its files, or add --disclose with their directory to allow the names"
@@ -381,6 +384,8 @@ class BundleContents:
         downloads = sum(file.path.startswith(f"{SENT_DOWNLOADS}/") for file in self._recipe.recipe.inputs)
         names = [name for paths in (code, data, outputs) for name in _abbreviate(paths)]
         names += [f"the names of {', '.join(_abbreviate(self._bare_names))}"] if self._bare_names else []
+        tree = read_result_tree(self._result.record)
+        names += _abbreviate([*tree.links, *(f"{folder}/" for folder in tree.folders)])
         names += ["the fetched downloads"] if downloads else []
         names += ["the standard input"] if self._recipe.stdin else []
         names += [

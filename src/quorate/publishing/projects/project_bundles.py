@@ -31,6 +31,7 @@ from quorate.client.local.machine_limits import count_slots
 from quorate.client.local.run_errors import error_of
 from quorate.client.records.clock_and_seed_check import describe_known_seed
 from quorate.client.records.run_record_check import RunRecord
+from quorate.client.results.result_files import describe_unreplaced
 from quorate.crypto.digests import digest
 from quorate.execute.native.edition_starter import settings_of
 from quorate.execute.native.engine import NativeScripts
@@ -58,6 +59,7 @@ from quorate.publishing.making import (
     MadeBundle,
     describe_difference,
     quote_difference,
+    require_no_losses,
     require_result,
 )
 from quorate.publishing.needed_limits import choose_limits
@@ -182,7 +184,7 @@ class ProjectBundleMaker(BundleMaker):
         if is_small:  # Large files would have to be hashed first.
             files = {path: _strip_notebook(path, view.files[path]) for path in paths}
             with contextlib.suppress(errors.UserError):  # The regular confirmation reports the error.
-                recipe = self._build_recipe(run, JobTree(files, view.times_ns, frozenset(last.folders)))
+                recipe = self._build_recipe(run, view._replace(files=files, folders=frozenset(last.folders)))
                 if not last.has_own_starts and (common := self._choose_common_start(record)):
                     recipe = recipe.with_starts([common])
                 limits = replace(
@@ -198,14 +200,16 @@ class ProjectBundleMaker(BundleMaker):
         with open_project(request, self.extend(request, choices), LocalRunner(self._progress, out)) as project:
             project.record.withheld = self._withheld
             first = project.run()
-            if error := error_of(first.draft, first.ran.elements, first.ran.logs[0], out):
-                raise error
+            if failure := error_of(first.draft, first.ran.elements, first.ran.logs[0], out):
+                raise failure
             checked = RunRecord(first.draft.origin, first.ran.elements)
             for line in checked.notes():
                 self._progress("note", line)
             made, run = self.publish_run(project, first)
             if out:  # Save last, because a result may overwrite an input.
-                save_results(project.record, run, project.runner, checked)
+                saved = save_results(project.record, run, project.runner, checked)
+                if error := describe_unreplaced(saved, "pass out a new directory"):
+                    raise error
         return made
 
     def publish_run(self, project: Project, first: ProjectRun) -> tuple[MadeBundle, ProjectRun]:
@@ -213,6 +217,7 @@ class ProjectBundleMaker(BundleMaker):
 
         Raises a UserError, a JobError or a WorldError.
         """
+        require_no_losses(first.draft, first.ran)
         agreed = self._ask_first(project, first)
         attempt = self._prefer_common_start(project, self._confirm_run(project, first))
         run, candidate, recipe, verdict, has_own_starts = attempt
@@ -533,7 +538,9 @@ class ProjectBundleMaker(BundleMaker):
             files |= _make_placeholders(view, placeholders, sized=tested)
             empty = ((folders | further) & originals) - list_parents(files)
             times_ns = {path: time_ns for path, time_ns in view.times_ns.items() if path in kept or path in tested}
-            candidate = _Candidate(JobTree(files, times_ns, frozenset(empty)), placeholders)
+            candidate = _Candidate(
+                view._replace(files=files, times_ns=times_ns, folders=frozenset(empty)), placeholders
+            )
             if candidate != earlier:
                 yield candidate
             earlier = candidate

@@ -46,13 +46,12 @@ def draft_job(run: ProjectRun) -> Draft:
     tree = _choose_files(run)
     settings = replace(settings_of(run.task.workspace), clock_ms=run.task.started_ms)
     task = with_tree(run.task, tree, settings)
+    sent = (*run.view.drafted, *tree.files, *tree.folders, *tree.links, *run.view.hidden)
     return dataclasses.replace(
         usual,
         input=with_workspace(packed(usual.private, [task.stdin]), task.workspace, task.args),
         local_files=task.local_files,
-        origin=replace(
-            usual.origin, sent=(*run.view.drafted, *tree.files, *tree.folders, *run.view.hidden), is_project=True
-        ),
+        origin=replace(usual.origin, sent=sent, is_project=True),
     )
 
 
@@ -83,14 +82,15 @@ def add_result(run: ProjectRun, result: Element, record: ProjectRecord) -> Proje
         written = [path for path in result.files if known.get(name_of(path), first) == name]
         ended = StepInputs(task, {}).describe_result(_describe_execution(result, written))
         steps.append(StepRun(name, task, tree, ended, inputs, lambda file: Path(file.path)))
-    return run._replace(steps=tuple(steps), ran=RanHere((result,), (b"",), 0))
+    return run._replace(steps=tuple(steps), ran=RanHere((result,), (b"",), 0), is_from_providers=True)
 
 
 def _choose_files(run: ProjectRun) -> JobTree:
     view = run.view
     sent = {*view.drafted, SEPARATE_STEPS_FILE, ARRAY_FILE}
     folders = {*read_tree(build_task(run.usual)).folders, *list_parents(view.hidden)}
-    return view.tree.without(view.tree.files.keys() - sent)._replace(folders=view.tree.folders & folders)
+    tree = view.tree.without(view.tree.files.keys() - sent)._replace(folders=view.tree.folders & folders)
+    return tree._replace(links={link.path: link.target for link in tree.describe_inputs().symlinks})
 
 
 def _describe_execution(result: Element, paths: Sequence[str]) -> Execution:

@@ -13,8 +13,9 @@ from quorate.client.draft import Draft
 from quorate.client.local.local_run import RanHere
 from quorate.client.local.places import HERE, Place
 from quorate.client.records.run_record_check import RunRecord
-from quorate.client.results.large_files import hash_content, list_contents
 from quorate.client.results.result_files import OwnRules, SavedFile, save_files
+from quorate.client.results.run_entries import list_entries
+from quorate.client.results.tree_entries import Entry, Folder, Link, hash_entry
 from quorate.crypto.digests import digest
 from quorate.errors import Fix, InvalidField, Options, PolicyRefused
 from quorate.execute.engine import Task
@@ -29,7 +30,7 @@ from quorate.model.runs.step_array import ELEMENTS_FOLDER
 from quorate.publishing.making import LocalRunner
 from quorate.publishing.private_data.decisions import read_decisions
 from quorate.publishing.progress import Progress
-from quorate.publishing.project_record import ARGUMENTS_BYTES, STANDARD_INPUT, ProjectRecord, hash_file
+from quorate.publishing.project_record import ARGUMENTS_BYTES, STANDARD_INPUT, ProjectRecord, hash_file, hash_own_link
 from quorate.publishing.project_view import ProjectView, list_parents
 from quorate.publishing.projects.author_results import compare_results
 from quorate.publishing.projects.project_lock import find_private_results
@@ -54,6 +55,7 @@ class ProjectRun(NamedTuple):
     steps: tuple[StepRun, ...]
     ran: RanHere
     place: Place = HERE
+    is_from_providers: bool = False
 
     @property
     def inputs(self) -> frozenset[str]:
@@ -85,73 +87,128 @@ class ProjectRun(NamedTuple):
 
 
 def save_results(record: ProjectRecord, run: ProjectRun, runner: LocalRunner, checked: RunRecord) -> list[SavedFile]:
-    """Save the result files. They replace the old results that the steps did not see, unless the user changed them."""
-    contents = list_contents(run.ran.elements[0].files)
-    writers = {path: step.name for step in run.steps for path in step.outputs}
-    read = run.input_names
-    job = run.draft.origin.job if run.draft.origin else None
-    paths = {name_of(path): path for path in contents} | {path.removeprefix("."): path for path in contents}
-    own: list[str] = []
-    private: set[str] = set()
-    disposable = {path for path in run.view.by_products if not path.endswith(".bbl")}  # people edit a bibliography
-    unjudged = read | set(map(name_of, disposable))
-    compared = compare_results(record, run.ran.elements[0], unjudged, run.packages, run.find_clock_ms)
+    """Save the results. They replace the old results that the steps did not see, unless the user changed them.
 
-    equivalent = {name for name, difference in compared.items() if not difference} - read
-    for name, file in record.state.files.items():
-        was_equivalent = file.equivalent and name in paths
-        if was_equivalent and file.equivalent == (record.recognize(name), hash_content(contents[paths[name]])):
-            equivalent.add(name)
-    commands = {step.name: _digest_arguments(step) for step in run.steps}
-    failed = {*map(name_of, run.steps[-1].outputs)} if run.steps[-1].result.done.exit_code else set()
-    sought = {place.lstrip("/") for step in run.steps for place in list_recorded(step.result.done, "missing")}
+    A result that belongs beside a file of the user is marked as a copy, so that it is no error. That is the case for an
+    input, for a result of the user's own run without Quorate, and for that of a failed step.
+    """
+    saved = _ResultSaver(record, run, runner, checked).save()
+    _move_other_elements(record, run, saved, runner)
+    return [*saved, *(SavedFile(name, Path(name), "lost") for name in checked.list_unaccepted_losses())]
 
-    def is_own(place: Path) -> bool:
+
+class _ResultSaver:
+    def __init__(self, record: ProjectRecord, run: ProjectRun, runner: LocalRunner, checked: RunRecord) -> None:
+        assert run.draft.origin is not None
+        self._record = record
+        self._run = run
+        self._runner = runner
+        self._checked = checked
+        self._job = run.draft.origin.job
+        (result,) = run.ran.elements
+        self._entries = entries = list_entries(result, with_deleted=(runner.out or Path()).resolve() == Path.cwd())
+        self._paths = {name_of(path): path for path in entries} | {path.removeprefix("."): path for path in entries}
+        self._writers = {path: step.name for step in run.steps for path in _list_written(step)}
+        self._commands = {step.name: _digest_arguments(step) for step in run.steps}
+        self._read = run.input_names
+        self._own: list[str] = []
+        self._private: set[str] = set()
+        self._disposable = {path for path in run.view.by_products if not path.endswith(".bbl")}  # people edit a .bbl
+        unjudged = self._read | set(map(name_of, self._disposable))
+        self._compared = compare_results(record, result, unjudged, run.packages, run.find_clock_ms)
+        self._equivalent = {name for name, difference in self._compared.items() if not difference} - self._read
+        for name, file in record.state.files.items():
+            was_equivalent = file.equivalent and name in self._paths
+            if was_equivalent and file.equivalent == (record.recognize(name), _hash(entries[self._paths[name]])):
+                self._equivalent.add(name)
+        self._failed = {*map(name_of, run.steps[-1].outputs)} if run.steps[-1].result.done.exit_code else set()
+        self._sought = {place.lstrip("/") for place in run.list_recorded("missing")}
+
+    def save(self) -> list[SavedFile]:
+        record, view = self._record, self._run.view
+        paths = (path for path, source in view.sources.items() if os.path.relpath(source) == name_of(path))
+        sent = {*map(name_of, (*paths, *view.tree.folders, *view.tree.links))}
+        rules = OwnRules(
+            is_own=self._is_own,
+            equivalent=self._equivalent,
+            is_private=lambda place: os.path.relpath(place) in self._private,
+            allow_link=partial(require_link_permission, ask=self._runner.ask),
+            is_local=not self._run.is_from_providers,
+            is_sent=sent.__contains__,
+        )
+        edited = {name for name in self._paths.keys() & record.state.files.keys() if not record.is_own_file(name)}
+        right, is_expected = self._checked.right_to_replace, _expect_tracked_folders(self._checked)
+        saved = save_files(self._entries, self._runner.out, right, is_expected, rules=rules, before=self._remember)
+        for name in self._own:
+            record.stamp_own_file(name)
+        record.save()
+        record.saved_paths.update(map(self._job.path_of, self._own))
+        return [
+            file._replace(
+                difference=self._compared.get(file.path, ""),
+                is_guarded=file.is_guarded or (file.how == "beside" and file.path in edited),
+                is_copy=not (file.path in edited or self._is_changed_meanwhile(file)),
+            )
+            for file in saved
+        ]
+
+    def _is_changed_meanwhile(self, file: SavedFile) -> bool:
+        assert self._run.draft.origin is not None
+        place = (self._runner.out or Path()) / file.path
+        return (
+            file.how == "beside"
+            and os.path.lexists(place)
+            and place.lstat().st_ctime_ns > self._run.draft.origin.read_ns
+        )
+
+    def _is_own(self, place: Path) -> bool:
         """Return whether the file is an old result that may be replaced. A step must not replace its good results after
         it has failed, nor a file to which a run with other arguments has appended rows."""
         name = os.path.relpath(place)
-        path = job.path_of(name) if job else ""
-        if path in disposable:
+        path = self._job.path_of(name)
+        record = self._record
+        if path in self._disposable:
             return True
-        if not ((path in run.view.hidden or path in record.saved_paths) and record.is_own_file(name)):
+        if not ((path in self._run.view.hidden or path in record.saved_paths) and record.is_own_file(name)):
             return False
         file = record.state.files[name]
-        has_same_arguments = file.arguments[:ARGUMENTS_BYTES] == commands.get(writers.get(path, file.step))
-        return name not in failed and name not in equivalent and (name not in sought or has_same_arguments)
+        has_same_arguments = file.arguments[:ARGUMENTS_BYTES] == self._commands.get(self._writers.get(path, file.step))
+        is_kept = name in self._failed or name in self._equivalent
+        return not is_kept and (name not in self._sought or has_same_arguments)
 
-    def remember(planned: Sequence[SavedFile]) -> None:
+    def _remember(self, planned: Sequence[SavedFile]) -> None:
         """Record the results before they are written, so that none is mistaken for a user's file after a crash."""
-        record.state.sources |= _list_sources(run)
+        record = self._record
+        record.state.sources |= _list_sources(self._run)
         for file in planned:
             name = os.path.relpath(file.place)
-            path = file.path if file.path in contents else paths[file.path]
-            if file.how != "withheld" and name not in read:
-                sha256 = hash_content(contents[path])
+            path = file.path if file.path in self._entries else self._paths[file.path]
+            entry = self._entries[path]
+            if file.how in ("withheld", "deleted", "undeleted") or name in self._read:
+                continue
+            writer = self._writers.get(path, self._run.steps[0].name)
+            folders = list_parents([f"{name}/" if isinstance(entry, Folder) else name])
+            record.state.folders |= {folder: writer for folder in folders if not os.path.lexists(folder)}
+            if not isinstance(entry, Folder):
+                sha256 = _hash(entry)
                 # The user's equivalent file counts as an old result once the step writes different content.
                 held = hash_file(name) if file.how == "equivalent" else sha256
-                record.add_own_file(name, writers[path], held, commands[writers[path]])
+                record.add_own_file(name, writer, held, self._commands[writer])
                 record.state.files[name].equivalent = () if held == sha256 else (held, sha256)
                 record.state.files[name].output = name_of(path)
-                new = (folder for folder in list_parents([name]) if not os.path.lexists(folder))
-                record.state.folders |= dict.fromkeys(new, writers[path])
-                own.append(name)
-        private.update(find_private_results(record), read if record.withheld or read_decisions().withheld else ())
+                self._own.append(name)
+        has_withheld = record.withheld or read_decisions().withheld
+        self._private.update(find_private_results(record), self._read if has_withheld else ())
         record.save()
 
-    is_expected = _expect_tracked_folders(checked)
-    rules = OwnRules(
-        is_own=is_own,
-        equivalent=equivalent,
-        is_private=lambda place: os.path.relpath(place) in private,
-        allow_link=partial(require_link_permission, ask=runner.ask),
-    )
-    saved = save_files(contents, runner.out, checked.right_to_replace, is_expected, rules=rules, before=remember)
-    for name in own:
-        record.stamp_own_file(name)
-    record.save()
-    record.saved_paths.update(map(job.path_of, own) if job else ())
-    _move_other_elements(record, run, saved, runner)
-    return [file._replace(difference=compared.get(file.path, "")) for file in saved]
+
+def _list_written(step: StepRun) -> list[str]:
+    left = step.left
+    return [*step.outputs, *left.links, *left.folders]
+
+
+def _hash(entry: Entry) -> bytes:
+    return hash_own_link(entry.target) if isinstance(entry, Link) else hash_entry(entry)
 
 
 def _expect_tracked_folders(checked: RunRecord) -> Callable[[str], bool]:
@@ -241,7 +298,7 @@ def _find_writers(run: ProjectRun, out: Path | None, hidden: Collection[str]) ->
         os.path.relpath(Path(folder, name)): step.name
         for folder in {out or Path(), Path()}
         for step in run.steps
-        for path in step.outputs
+        for path in _list_written(step)
         for name in (name_of(path), re.sub(r"^\.(?=outside/)", "", path))
     }
     for name in hidden:

@@ -63,6 +63,7 @@ from quorate.model.runs.large_files import LargeFile, LocalFile
 from quorate.model.runs.run_settings import SEPARATE_STEPS_FILE, Step, StepStart
 from quorate.model.runs.step_array import ARRAY_FILE, ELEMENTS_FOLDER, StepArray
 from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.workspace import InputTree
 from quorate.model.units import HOUR_MS, MIB, Millis
 from quorate.publishing.making import LocalRunner
 from quorate.publishing.project_record import ProjectRecord, find_recorded_inputs
@@ -263,6 +264,7 @@ class Project:
         draft = with_machine_limits(dataclasses.replace(usual, started_ms=started_ms), self.runner.out)
         draft = self._share_memory(usual, draft)
         task = build_task(draft)
+        task = replace(task, workspace=replace(task.workspace, tree=InputTree((), (), ())))  # The view fills it.
         settings = settings_of(task.workspace)
         scripts = [name_step(step) for step in settings.steps]
         view = show_project(read_tree(task), usual.origin, self._request, scripts, self.record, self._choices.excluded)
@@ -305,7 +307,9 @@ class Project:
             task = with_starts(task, [StepStart(COMMON_SEED, 0)])
         earlier = {step.entry_name: step.result.start for step in run.steps}
         chain = StepChain(replace(task, result_folder=str(folder.path), is_observed=True))
-        origin = replace(draft.origin, sent=(*view.drafted, *view.tree.files, *view.tree.folders, *view.hidden))
+        origin = replace(
+            draft.origin, sent=(*view.drafted, *view.tree.files, *view.tree.folders, *view.tree.links, *view.hidden)
+        )
         run = run._replace(draft=dataclasses.replace(draft, origin=origin), task=task, steps=())
         skipped: list[str] = []
         async with self._open_engine(draft) as get_engine:
@@ -324,6 +328,8 @@ class Project:
                     self.record.state.submitted_starts = {}
                 for inputs in takewhile(lambda _: not chain.is_finished, pending):
                     step = await _add_to_chain(chain, names[0], inputs, ends[inputs], watch)
+                    # The copies for a link that a step has made are no inputs.
+                    step = step._replace(inputs=step.inputs.intersection(view.tree.files))
                     run = run._replace(steps=(*run.steps, step))
                     origin = replace(origin, sent=(*origin.sent, *step.outputs))
                 last = run.steps[-len(pending) :]

@@ -19,7 +19,16 @@ from quorate.crypto.digests import digest
 from quorate.execute.engine import Execution, FailedCommand, Task
 from quorate.execute.native.array_elements import move_outputs
 from quorate.execute.native.edition_starter import settings_of
-from quorate.execute.native.step_chain import JobTree, list_outputs, list_recorded, read_tree, with_settings
+from quorate.execute.native.step_chain import (
+    JobTree,
+    list_outputs,
+    list_recorded,
+    read_record,
+    read_tree,
+    with_settings,
+)
+from quorate.execute.trees.result_trees import ResultTree, read_result_tree
+from quorate.execute.trees.step_trees import list_copies, move_tree
 from quorate.files.job_paths import JobFolders, name_of
 from quorate.model.runs.large_files import LargeFile, LocalFile
 from quorate.model.runs.run_settings import NO_START, StepStart
@@ -84,6 +93,12 @@ class StepRun(NamedTuple):
         """The files that the step adds to the job's result."""
         return move_outputs(list_outputs(self.result.done), self.result.done.output, self.folder)
 
+    @property
+    def left(self) -> ResultTree:
+        """What the step adds to the job's result besides the content of files."""
+        tree = read_result_tree(read_record(self.result.done))
+        return move_tree(tree, list_outputs(self.result.done), self.folder) if self.folder else tree
+
 
 class StepInputs:
     """The inputs of a step that is about to run. `outputs` are the files that the earlier steps wrote."""
@@ -116,7 +131,7 @@ class StepInputs:
         """
         settings = replace(self._settings, file_times=(), empty_folders=(), patterns=(), findings=())
         packages = [(path, self._hash(path)) for path in self.tree.files if not is_users_file(path)]
-        return self._digest("step key", settings, packages)
+        return self._digest("step key", settings, packages, *self._describe_tree())
 
     def compute_confirmation_key(self, first: StepResult) -> bytes:
         """Return the digest of the task and its `first` result, without the contents that were not read."""
@@ -126,7 +141,9 @@ class StepInputs:
         ]
         large = sorted(file.path for file in self.task.local_files)
         result = (first.done.output, sorted(list_outputs(first.done).items()))
-        return self._digest("confirmed step", self._settings, files, large, self.task.limits.memory_bytes, result)
+        given = (self._settings, files, large, self.task.limits.memory_bytes, *self._describe_tree())
+        left = read_result_tree(read_record(first.done))
+        return self._digest("confirmed step", *given, result, left)
 
     def describe_result(self, done: Execution) -> StepResult:
         """Return an observed run of the step with its dependencies."""
@@ -134,7 +151,13 @@ class StepInputs:
         job = JobFolders(self._settings.folder, self._settings.home)
         touched = {*map(job.path_of, seen.touched)} if seen else set()
         read = {*seen.read, *map(job.path_of, seen.updated)} if seen else set()
-        read = {path for path in read if path in self.tree.files and is_users_file(path)}
+        # A file whose mode has changed returns with its content, even if the step has never opened it.
+        left = read_result_tree(read_record(done))
+        outputs = list_outputs(done)
+        changed = {*left.plain, *left.executables} - (self.tree.executables.intersection(left.executables))
+        read.update(path for path in changed if outputs.get(path) == self.tree.files.get(path))
+        read = {path for path in self._add_other_names(read) if path in self.tree.files and is_users_file(path)}
+        touched = self._add_other_names(touched)
         removed = {job.path_of(place.lstrip("/")) for place in list_recorded(done, "removed")}
         reached = {*touched, *read, *removed, *list_outputs(done)}
         reached |= list_parents(reached)
@@ -175,6 +198,15 @@ class StepInputs:
             and all(self._stamp(path) == stamp for path, stamp in earlier.tested.items())
             and all(self._fingerprint(path) == fingerprint for path, fingerprint in earlier.read.items())
         )
+
+    def _describe_tree(self) -> list[object]:
+        return [*sorted(self.tree.executables), *sorted(self.tree.links.items())]
+
+    def _add_other_names(self, paths: set[str]) -> set[str]:
+        """Add the names that links give to these files, because nothing shows which of them a step has used."""
+        copies = dict(list_copies(self.tree.links, self.tree.files))
+        originals = {copies.get(path, path) for path in paths}
+        return paths | originals | {path for path, original in copies.items() if original in originals}
 
     def _digest(self, purpose: str, *parts: object) -> bytes:
         task = self.task

@@ -19,6 +19,7 @@ from quorate import errors
 from quorate.bundle import format as layout
 from quorate.bundle.archives import find_bundle
 from quorate.bundle.format import NativeRuntime, RunOutcome
+from quorate.bundle.job_values import build_result_tree
 from quorate.bundle.large_folder import locate_large_folder
 from quorate.bundle.reader import open_bundle
 from quorate.bundle.signatures import did_of_key, sign_outcome
@@ -29,11 +30,13 @@ from quorate.client.local.places import HERE, Place
 from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import ResultFiles, list_contents
 from quorate.client.results.result_files import SavedFile, save_files
+from quorate.client.results.run_entries import list_entries
 from quorate.client.wall_clock import now_ms
 from quorate.errors import InvalidField
 from quorate.execute.native import step_chain
 from quorate.execute.native.package_builds import BuildNote
 from quorate.execute.sandbox.backend import MACHINE, TRACER, VARIABLE, choose_own_backend
+from quorate.execute.trees.result_trees import ResultTree, read_result_tree
 from quorate.execute.waiting import run_blocking
 from quorate.files.file_formatting import file_size, plural, printable, some
 from quorate.files.job_paths import name_of
@@ -257,7 +260,7 @@ def _run_and_compare(
         progress("note", ImportantNote("nothing is signed, because this rerun is inconclusive"))
     seed = None if inputs.seed is None else judge_seed(inputs.seed, published.run, again.result, is_same=is_same)
     try:
-        saved = save_files(again.result.files, options.out) if options.out else []
+        saved = save_files(list_entries(again.result), options.out) if options.out else []
         added: Evidence = "" if doubt else _add_evidence(published, again, options, progress, is_same=is_same)
     finally:
         facts = facts._replace(result=again.result, differences=differences, inconclusive=doubt, seed=seed)
@@ -307,7 +310,8 @@ def _run_to_exit(
         unseen = _check_checkout(published, given, again.result, options, progress)
         if again.result.ok:
             recipe = published.run.recipe
-            for line in check_network_attempts(recipe, published.result, again.result, is_changed=facts.is_other_run):
+            unrecorded = dataclasses.replace(published.result, record=b"")  # Its record has only the tree.
+            for line in check_network_attempts(recipe, unrecorded, again.result, is_changed=facts.is_other_run):
                 progress("note", ImportantNote(line) if facts.is_other_run else line)
     except (errors.JobError, errors.UnsentFiles):
         _write_report(facts._replace(elapsed_s=time.monotonic() - started_s, stop=stop), options, progress)
@@ -330,7 +334,13 @@ def _restrict_to_sample(
     tops = tuple(f"{folder}/" for folder in folders)
     files = {path: one for path, one in list_contents(published.result.files).items() if path.startswith(tops)}
     withheld = {path: one for path, one in given.withheld_outputs.items() if path.startswith(tops)}
-    result = Element(0, RunStatus.SUCCESS.value, 0, b"", ResultFiles(files))
+    tree = read_result_tree(published.result.record)
+    executables, empty = (
+        tuple(path for path in one if path.startswith(tops)) for one in (tree.executables, tree.folders)
+    )
+    links = {path: target for path, target in tree.links.items() if path.startswith(tops)}
+    record = ResultTree(executables, folders=empty, links=links).encode_entry()
+    result = Element(0, RunStatus.SUCCESS.value, 0, b"", ResultFiles(files), record)
     return published._replace(result=result), given._replace(run=run, withheld_outputs=withheld), folders
 
 
@@ -424,7 +434,9 @@ def _read_bundle(path: Path, options: RerunChoices, progress: Progress) -> _Publ
         run = RecipeRun(
             bundle.recipe, bundle.read_inputs(), bundle.read_stdin(), bundle.read_wheels(), large, bundle.read_sources()
         )
-        result = Element(0, RunStatus.SUCCESS.value, 0, bundle.read(layout.STDOUT), read_published_files(bundle))
+        record = build_result_tree(bundle.outcome.tree).encode_entry()
+        printed = bundle.read(layout.STDOUT)
+        result = Element(0, RunStatus.SUCCESS.value, 0, printed, read_published_files(bundle), record)
         return _Published(path, report, run, result, bundle.outcome, bundle.recipe_sha256, bundle.outcome_sha256)
 
 
