@@ -12,7 +12,7 @@ import msgspec
 from quorate.errors import BadBundle, InvalidField, OtherVersion
 from quorate.model.job_parts.dataset import CHUNKS_MAX, DATA_BYTES_MAX, JOB_SETS_MAX
 from quorate.model.locks.source_lock import ShortText, SourceOrigin
-from quorate.model.runs.run_settings import CLOCK_MS_MAX, SEEDS_MAX, STEPS_MAX, Finding, Observer, StepKind
+from quorate.model.runs.run_settings import CLOCK_MS_MAX, STARTS_MAX, STEPS_MAX, Finding, Observer, StepKind
 from quorate.model.runs.workspace import FILES_MAX, FilePath, FilePaths, Texts, require_paths
 from quorate.model.units import AMOUNT_MAX, MIB
 from quorate.texts.strict_parsers import read_json, typed
@@ -24,7 +24,7 @@ SOURCES_FORMAT: Final = "quorate bundle 3"
 """Format 3 adds bundled source archives, bioconda and the package origin `address` (another repository). A bundle that
 needs none of these keeps an older format, which release 0.5.0 can read."""
 FOURTH_FORMAT: Final = "quorate bundle 4"
-"""Format 4 adds a seed for each step, withheld seeds, and the tree of the inputs."""
+"""Format 4 adds a seed and a clock for each step, withheld seeds, and the trees of the inputs and the result."""
 FORMATS = (FORMAT, REPORT_FORMAT, SOURCES_FORMAT, FOURTH_FORMAT)
 RECIPE = "recipe.json"
 OUTCOME = "outcome.json"
@@ -186,10 +186,20 @@ class RecipeFileTime(Document, frozen=True):
     modified_ns: Annotated[str, msgspec.Meta(pattern=r"\A(0|[1-9][0-9]{0,18})\Z")]
 
 
+class RecipeStart(Document, frozen=True):
+    """The `StepStart` of one sandbox."""
+
+    seed: Sha256 | None
+    clock_ms: Annotated[int, msgspec.Meta(ge=0, le=CLOCK_MS_MAX)]
+
+
+RecipeStarts: TypeAlias = Annotated[tuple[RecipeStart, ...], msgspec.Meta(max_length=STARTS_MAX)]
+
+
 class NativeSettings(Document, frozen=True, omit_defaults=True):
     """The settings of a native run. The fields mean the same as those of `RunSettings`.
 
-    With `withholds_seeds`, the field `seed` is only a salted digest of all seeds, which are in the `Opening`.
+    With `withholds_seeds`, the field `seed` is only a salted digest of all starts, which are in the `Opening`.
     """
 
     steps: Annotated[tuple[RecipeStep, ...], msgspec.Meta(min_length=1, max_length=STEPS_MAX)]
@@ -206,12 +216,8 @@ class NativeSettings(Document, frozen=True, omit_defaults=True):
     observers: tuple[Observer, ...]  # optional checks that add to the run's record
     findings: tuple[Finding, ...]  # what was found in the code before the run
     skips_missing: bool  # if false, a missing package fails the job
-    later_seeds: Annotated[tuple[Sha256, ...], msgspec.Meta(max_length=SEEDS_MAX)] = ()
+    later_starts: RecipeStarts = ()
     withholds_seeds: bool = False
-
-    @property
-    def seeds(self) -> tuple[str, ...]:
-        return (self.seed, *self.later_seeds)
 
 
 class NativeRuntime(Document, frozen=True, tag_field="kind", tag="native", omit_defaults=True):
@@ -255,7 +261,7 @@ class RecipeLink(Document, frozen=True):
 
 
 class RecipeTree(Document, frozen=True):
-    """The `InputTree` of the run."""
+    """The `InputTree` of the run, or what its result has besides the content of files."""
 
     executables: FilePaths
     folders: FilePaths
@@ -321,8 +327,8 @@ class Recipe(Document, frozen=True):
     @property
     def needs_fourth_format(self) -> bool:
         """Whether the recipe has a field that the formats before 4 lack."""
-        has_later_seeds = isinstance(self.runtime, NativeRuntime) and bool(self.runtime.settings.later_seeds)
-        return has_later_seeds or self.withholds_seeds or self.tree is not msgspec.UNSET
+        has_later_starts = isinstance(self.runtime, NativeRuntime) and bool(self.runtime.settings.later_starts)
+        return has_later_starts or self.withholds_seeds or self.tree is not msgspec.UNSET
 
 
 class FailedProcess(Document, frozen=True):
@@ -414,6 +420,7 @@ class RunOutcome(Document, frozen=True):
 
     From format 2 on, it has a `report`, and may have a `log` with the standard error. Neither is a result: progress
     bars and warnings may differ between equal runs. It may also have a `crate`, the RO-Crate metadata for archives.
+    If the recipe has a tree, `tree` has the result's executable files, empty directories and links, if there are any.
     """
 
     status: Annotated[str, msgspec.Meta(max_length=64)]
@@ -423,6 +430,7 @@ class RunOutcome(Document, frozen=True):
     report: RunReport | msgspec.UnsetType = msgspec.UNSET
     log: Content | msgspec.UnsetType = msgspec.UNSET
     crate: Content | msgspec.UnsetType = msgspec.UNSET
+    tree: RecipeTree | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def withheld(self) -> tuple[OutputFile, ...]:
@@ -457,13 +465,13 @@ class ReceiptFile(Document, frozen=True, omit_defaults=True):
 class Opening(Document, frozen=True):
     """The secrets of the bundles that withhold files. This document is kept outside them.
 
-    `salts` has the salt of each withheld file, by path. `seeds` has the seeds of each version of the bundle, by the
-    digest that stands for them in its recipe.
+    `salts` has the salt of each withheld file, by path. `starts` has the seeds and clocks of each version of the
+    bundle, by the digest that stands for them in its recipe.
     """
 
     format: Literal["quorate opening 1", "quorate opening 2"]
     salts: dict[FilePath, Sha256]
-    seeds: dict[Sha256, Annotated[tuple[Sha256, ...], msgspec.Meta(min_length=1, max_length=SEEDS_MAX)]] = {}
+    starts: dict[Sha256, RecipeStarts] = {}
 
 
 def sha256_of(*parts: bytes) -> str:
@@ -529,7 +537,7 @@ def decode_recipe(data: bytes) -> Recipe:
         raise BadBundle("a bundle of format 1 cannot have packages that are built from source", field=RECIPE)
     if recipe.format != FOURTH_FORMAT and recipe.needs_fourth_format:
         raise BadBundle(
-            "only a bundle of format 4 can have a tree, a seed for each step, or withheld seeds", field=RECIPE
+            "only a bundle of format 4 can have a tree, a start for each step, or withheld seeds", field=RECIPE
         )
     if recipe.format in (FORMAT, REPORT_FORMAT) and recipe.needs_sources_format:
         raise BadBundle(
@@ -549,6 +557,8 @@ def decode_outcome(data: bytes, recipe: Recipe) -> RunOutcome:
         raise BadBundle("the run did not succeed, and a bundle may record only a successful run", field=OUTCOME)
     if recipe.withholds_seeds and not (recipe.withheld or outcome.withheld):
         raise BadBundle("the bundle withholds its seeds but no file, so nobody could rerun it", field=RECIPE)
+    if outcome.tree and not recipe.tree:
+        raise BadBundle("the result has a tree, but the inputs have none", field=OUTCOME)
     if recipe.format != FORMAT:
         _require_report(outcome, recipe)
     elif outcome.report or outcome.log or outcome.crate or outcome.withheld:

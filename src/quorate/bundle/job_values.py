@@ -20,6 +20,7 @@ from quorate.bundle.format import (
     Recipe,
     RecipeFileTime,
     RecipeLink,
+    RecipeStart,
     RecipeStep,
     RecipeTree,
     WasmRuntime,
@@ -28,16 +29,17 @@ from quorate.bundle.format import (
 from quorate.bundle.wasm_starter import build_starter
 from quorate.errors import BadBundle, OtherVersion, QuorateError
 from quorate.execute.runtimes.published import PublishedRuntime, runtime_of
+from quorate.execute.trees.result_trees import ResultTree, read_result_tree
 from quorate.model.job_parts.dataset import DataSet
 from quorate.model.locks.environment_lock import CondaPackage, EnvironmentLock
 from quorate.model.locks.source_lock import PackageBuild, SourceLock, decode_lock, make_source
 from quorate.model.locks.wheel_lock import Wheel
-from quorate.model.runs.run_settings import SETTINGS_FILE, FileTime, RunSettings, Step
+from quorate.model.runs.run_settings import SETTINGS_FILE, FileTime, RunSettings, Step, StepStart
 from quorate.model.runs.workspace import InputTree, RunFile, RunInput, Symlink, Workspace
 from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import Millis
 
-_CONVERTED_FIELDS = ("steps", "seed", "later_seeds", "withholds_seeds", "file_times")
+_CONVERTED_FIELDS = ("steps", "seed", "later_starts", "withholds_seeds", "file_times")
 _PLAIN_FIELDS = tuple(name for name in NativeSettings.__struct_fields__ if name not in _CONVERTED_FIELDS)
 
 
@@ -61,11 +63,19 @@ def describe_native_runtime(
         settings=NativeSettings(
             steps=tuple(RecipeStep(**msgspec.structs.asdict(step)) for step in settings.steps),
             seed=settings.seed.hex(),
-            later_seeds=tuple(seed.hex() for seed in settings.later_seeds),
+            later_starts=tuple(map(describe_start, settings.later_starts)),
             file_times=tuple(RecipeFileTime(entry.path, str(entry.modified_ns)) for entry in settings.file_times),
             **{name: getattr(settings, name) for name in _PLAIN_FIELDS},
         ),
     )
+
+
+def describe_start(start: StepStart) -> RecipeStart:
+    return RecipeStart(start.seed.hex() if start.seed else None, start.clock_ms)
+
+
+def _build_start(start: RecipeStart) -> StepStart:
+    return StepStart(bytes.fromhex(start.seed) if start.seed else None, start.clock_ms)
 
 
 def build_lock(runtime: NativeRuntime) -> EnvironmentLock:
@@ -109,7 +119,7 @@ def build_settings(settings: NativeSettings, clock_ms: int) -> RunSettings:
     return RunSettings(
         steps=tuple(Step(**msgspec.structs.asdict(step)) for step in settings.steps),
         seed=bytes.fromhex(settings.seed),
-        later_seeds=tuple(map(bytes.fromhex, settings.later_seeds)),
+        later_starts=tuple(map(_build_start, settings.later_starts)),
         clock_ms=Millis(clock_ms),
         preloaded_modules=(),
         file_times=tuple(FileTime(entry.path, int(entry.modified_ns)) for entry in settings.file_times),
@@ -140,6 +150,26 @@ def build_input(
 def describe_tree(tree: InputTree) -> RecipeTree:
     links = tuple(RecipeLink(link.path, link.target) for link in tree.symlinks)
     return RecipeTree(tree.executables, tree.folders, links)
+
+
+def describe_result_tree(record: bytes) -> RecipeTree | msgspec.UnsetType:
+    """Return the `tree` of an outcome from its run's record. Raises MalformedBytes.
+
+    It omits what has happened to inputs, because a bundle has only those that its run needs.
+    """
+    tree = read_result_tree(record)
+    links = tuple(RecipeLink(*pair) for pair in sorted(tree.links.items()))
+    return (
+        RecipeTree(tree.executables, tree.folders, links)
+        if tree.executables or tree.folders or links
+        else msgspec.UNSET
+    )
+
+
+def build_result_tree(tree: RecipeTree | msgspec.UnsetType) -> ResultTree:
+    if not tree:
+        return ResultTree()
+    return ResultTree(tree.executables, folders=tree.folders, links={link.path: link.target for link in tree.symlinks})
 
 
 def _build_tree(tree: RecipeTree) -> InputTree:

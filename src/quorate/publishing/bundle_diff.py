@@ -213,7 +213,8 @@ def _list_settings(side: _Side) -> dict[str, object]:
         details = msgspec.to_builtins(runtime.settings)
         steps = details.pop("steps")
         details["seed"] = _describe_seeds(runtime.settings)
-        details.pop("later_seeds", None)
+        details.pop("later_starts", None)
+        details["later_clocks"] = [time_text(one.clock_ms) for one in runtime.settings.later_starts if one.clock_ms]
         details.pop("withholds_seeds", None)
         details["modification_times"] = details.pop("file_times")
         details["step_kinds"] = [(step["kind"], *step["import_folders"]) for step in steps]
@@ -223,6 +224,10 @@ def _list_settings(side: _Side) -> dict[str, object]:
         details["seed"] = details["parts"].pop("unseeded_random", None)
     settings["variables"] = shlex.join(recipe.variables)
     settings["clock"] = time_text(recipe.clock_ms)
+    for name, tree in (("inputs", recipe.tree), ("results", side.bundle.outcome.tree)):
+        details[f"executable {name}"] = list(tree.executables if tree else ())
+        details[f"links among the {name}"] = [(link.path, link.target) for link in (tree.symlinks if tree else ())]
+    details["empty directories among the results"] = list(left.folders if (left := side.bundle.outcome.tree) else ())
     details["separate_steps"] = SEPARATE_STEPS_INPUT in recipe.inputs
     details |= {f"limit on {name}": value for name, value in msgspec.structs.asdict(recipe.limits).items()}
     return settings | {name.replace("_", " "): value for name, value in details.items()}
@@ -231,8 +236,10 @@ def _list_settings(side: _Side) -> dict[str, object]:
 def _describe_seeds(settings: layout.NativeSettings) -> str:
     if settings.withholds_seeds:
         return f"withheld, with the digest {settings.seed}"
-    if settings.later_seeds:
-        return f"{len(settings.seeds):,} seeds, with the digest {layout.sha256_of(*map(str.encode, settings.seeds))}"
+    if later := [start.seed for start in settings.later_starts if start.seed]:
+        return (
+            f"{len(later) + 1:,} seeds, with the digest {layout.sha256_of(*map(str.encode, (settings.seed, *later)))}"
+        )
     return settings.seed
 
 
