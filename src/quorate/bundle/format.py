@@ -12,7 +12,7 @@ import msgspec
 from quorate.errors import BadBundle, InvalidField, OtherVersion
 from quorate.model.job_parts.dataset import CHUNKS_MAX, DATA_BYTES_MAX, JOB_SETS_MAX
 from quorate.model.locks.source_lock import ShortText, SourceOrigin
-from quorate.model.runs.run_settings import CLOCK_MS_MAX, STARTS_MAX, STEPS_MAX, Finding, Observer, StepKind
+from quorate.model.runs.run_settings import CLOCK_MS_MAX, STARTS_MAX, STEPS_MAX, Finding, Observer, Readings, StepKind
 from quorate.model.runs.workspace import FILES_MAX, FilePath, FilePaths, Texts, require_paths
 from quorate.model.units import AMOUNT_MAX, MIB
 from quorate.texts.strict_parsers import read_json, typed
@@ -186,11 +186,12 @@ class RecipeFileTime(Document, frozen=True):
     modified_ns: Annotated[str, msgspec.Meta(pattern=r"\A(0|[1-9][0-9]{0,18})\Z")]
 
 
-class RecipeStart(Document, frozen=True):
+class RecipeStart(Document, frozen=True, omit_defaults=True):
     """The `StepStart` of one sandbox."""
 
     seed: Sha256 | None
     clock_ms: Annotated[int, msgspec.Meta(ge=0, le=CLOCK_MS_MAX)]
+    readings: Readings = b""
 
 
 RecipeStarts: TypeAlias = Annotated[tuple[RecipeStart, ...], msgspec.Meta(max_length=STARTS_MAX)]
@@ -218,6 +219,7 @@ class NativeSettings(Document, frozen=True, omit_defaults=True):
     skips_missing: bool  # if false, a missing package fails the job
     later_starts: RecipeStarts = ()
     withholds_seeds: bool = False
+    readings: Readings = b""
 
 
 class NativeRuntime(Document, frozen=True, tag_field="kind", tag="native", omit_defaults=True):
@@ -325,10 +327,16 @@ class Recipe(Document, frozen=True):
         return isinstance(self.runtime, NativeRuntime) and self.runtime.settings.withholds_seeds
 
     @property
+    def has_readings(self) -> bool:
+        """Whether a rerun repeats the times that the author's run has read, so that it confirms no duration."""
+        settings = self.runtime.settings if isinstance(self.runtime, NativeRuntime) else None
+        return settings is not None and any(one.readings for one in (settings, *settings.later_starts))
+
+    @property
     def needs_fourth_format(self) -> bool:
         """Whether the recipe has a field that the formats before 4 lack."""
         has_later_starts = isinstance(self.runtime, NativeRuntime) and bool(self.runtime.settings.later_starts)
-        return has_later_starts or self.withholds_seeds or self.tree is not msgspec.UNSET
+        return has_later_starts or self.has_readings or self.withholds_seeds or self.tree is not msgspec.UNSET
 
 
 class FailedProcess(Document, frozen=True):

@@ -71,11 +71,11 @@ def describe_native_runtime(
 
 
 def describe_start(start: StepStart) -> RecipeStart:
-    return RecipeStart(start.seed.hex() if start.seed else None, start.clock_ms)
+    return RecipeStart(start.seed.hex() if start.seed else None, start.clock_ms, start.readings)
 
 
 def _build_start(start: RecipeStart) -> StepStart:
-    return StepStart(bytes.fromhex(start.seed) if start.seed else None, start.clock_ms)
+    return StepStart(bytes.fromhex(start.seed) if start.seed else None, start.clock_ms, start.readings)
 
 
 def build_lock(runtime: NativeRuntime) -> EnvironmentLock:

@@ -55,6 +55,7 @@ from quorate.receipt.verify import Finding, ReceiptCheck
 
 _INTERPRETERS = {"python": ["python"], "r": ["Rscript"], "shell": ["bash"]}
 _ROLES = {"made": "made it", "reran": "only reran it", "exported": "exported it"}
+REPEATED_READINGS = "times and durations are those that the author's run has read; a rerun repeats them, unchecked"
 SUBSTITUTES = {
     "QUORATE_OCTAVE": "any .m file was run by Octave in place of MATLAB, whose results may differ",
     "QUORATE_RENDER_TO": "any document was rendered to {} in place of the formats that it asks for",
@@ -279,7 +280,10 @@ def check_bundle(bundle: Bundle, trust: ReaderTrust = NO_TRUST) -> BundleCheck:
         earlier_results=report.earlier_results,
         unprobed=report.unprobed,
         changed_versions=report.changed_versions,
-        warnings=tuple(text for text in report.warnings if not text.startswith(PLAIN_RUN_PREFIX)),
+        warnings=(
+            *(text for text in report.warnings if not text.startswith(PLAIN_RUN_PREFIX)),
+            *([REPEATED_READINGS] if recipe.has_readings else []),
+        ),
         plain_run=tuple(
             one.removeprefix(PLAIN_RUN_PREFIX) for one in report.warnings if one.startswith(PLAIN_RUN_PREFIX)
         ),

@@ -173,6 +173,8 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     is_observed: bool = False
     """Whether to record an `Observation` of a native script, which does not affect the result. The caller must then
     check that the local files which the script read have not changed."""
+    records_clock: bool = False
+    """Whether the own code of an observed script reads true times, unless its settings have readings already."""
     is_sealed: bool = False
     """Whether the modules are secret, so that their machine code is stored only in encrypted form."""
 
@@ -235,6 +237,7 @@ class Observation(NamedTuple):
     paths were written without discarding their previous content. `missing` has absolute paths that a process did not
     find, and `unset` the environment variables that one looked up in vain. Editions before the fifth report neither.
     `programs` has the file names of the programs that were started, and of the modules and tools that Python ran.
+    `readings` are the `RunSettings.readings` with which another run gets the same times.
     """
 
     read: tuple[str, ...]
@@ -244,6 +247,7 @@ class Observation(NamedTuple):
     missing: tuple[str, ...] = ()
     unset: tuple[str, ...] = ()
     programs: tuple[str, ...] = ()
+    readings: bytes = b""
 
 
 class Execution(msgspec.Struct, frozen=True, kw_only=True):

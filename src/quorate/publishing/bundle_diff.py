@@ -216,6 +216,7 @@ def _list_settings(side: _Side) -> dict[str, object]:
         details.pop("later_starts", None)
         details["later_clocks"] = [time_text(one.clock_ms) for one in runtime.settings.later_starts if one.clock_ms]
         details.pop("withholds_seeds", None)
+        details.pop("readings", None)
         details["modification_times"] = details.pop("file_times")
         details["step_kinds"] = [(step["kind"], *step["import_folders"]) for step in steps]
         details["build_tools"] = [(tool.file_name, tool.sha256) for tool in runtime.tools]

@@ -94,19 +94,20 @@ class RecipeRun:
         """The start of each sandbox of a native run, as far as the recipe lists them."""
         assert isinstance(self.recipe.runtime, NativeRuntime)
         settings = self.recipe.runtime.settings
-        return (RecipeStart(settings.seed, self.recipe.clock_ms), *settings.later_starts)
+        return (RecipeStart(settings.seed, self.recipe.clock_ms, settings.readings), *settings.later_starts)
 
     def with_starts(self, starts: Sequence[RecipeStart]) -> RecipeRun:
         """Return the native run with a start for each sandbox, or with one start from which the others follow."""
         first, own = starts[0], self.starts[0]
-        later = tuple(starts[1:]) if any(one.seed or one.clock_ms for one in starts[1:]) else ()
+        later = tuple(starts[1:]) if any(one.seed or one.clock_ms or one.readings for one in starts[1:]) else ()
         run = replace(self, recipe=msgspec.structs.replace(self.recipe, clock_ms=first.clock_ms or own.clock_ms))
-        return run.with_native_settings(seed=first.seed or own.seed, later_starts=later, withholds_seeds=False)
+        seed = first.seed or own.seed
+        return run.with_native_settings(seed=seed, readings=first.readings, later_starts=later, withholds_seeds=False)
 
     def with_only_seed(self, seed: bytes) -> RecipeRun:
         """Return the native run with one seed from which all others follow. Its clocks stay."""
         later = (msgspec.structs.replace(start, seed=None) for start in self.starts[1:])
-        return self.with_starts([RecipeStart(seed.hex(), 0), *later])
+        return self.with_starts([RecipeStart(seed.hex(), 0, self.starts[0].readings), *later])
 
 
 class JobParts(NamedTuple):

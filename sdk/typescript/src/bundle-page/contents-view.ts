@@ -12,6 +12,7 @@ import {
   carriedBuilds,
   carriedPath,
   carriedWheels,
+  hasReadings,
   largeFiles,
 } from "../bundle/format.js";
 import { type Package, findRuntime, listPackages } from "../bundle/job-values.js";
@@ -53,6 +54,7 @@ const ORIGINS = {
 };
 const OPEN_SCRIPTS = 3;
 const PLAIN_RUN_PREFIX = "plain run: ";
+const REPEATED_READINGS = "times and durations are those that the author's run has read; a rerun repeats them, unchecked";
 const REMARKS_SHOWN = 5;
 
 export function contentCards(bundle: ConsistentBundle, facts: Facts): HTMLElement[] {
@@ -105,7 +107,7 @@ function runCard(bundle: ConsistentBundle, facts: Facts): HTMLElement {
   );
 }
 
-function reportCards({ outcome: { report }, placeholders, files }: ConsistentBundle): HTMLElement[] {
+function reportCards({ recipe, outcome: { report }, placeholders, files }: ConsistentBundle): HTMLElement[] {
   if (!report) return [];
   const group = <T>(title: string, note: string, items: readonly T[], view: (item: T) => Node) =>
     items.length ? [element("h3", title), element("p.note", note), pagedList(items, view, REMARKS_SHOWN)] : [];
@@ -128,6 +130,7 @@ function reportCards({ outcome: { report }, placeholders, files }: ConsistentBun
       details.length > 0 && disclosure(countOf(details.length, "more package"), ...details.map(sentence)),
     );
   const warnings = report.warnings.filter((text) => !text.startsWith(PLAIN_RUN_PREFIX));
+  if (hasReadings(recipe)) warnings.push(REPEATED_READINGS);
   const plainRun = report.warnings
     .filter((text) => text.startsWith(PLAIN_RUN_PREFIX))
     .map((text) => text.slice(PLAIN_RUN_PREFIX.length));

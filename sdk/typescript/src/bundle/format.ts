@@ -1,7 +1,7 @@
 /** The layout of a bundle and its JSON documents (docs/spec/bundles.md). */
 import { sha256 } from "@noble/hashes/sha2.js";
 import { BadBundle, OtherVersion } from "../generated/errors.js";
-import { type Bytes, MIB, hex, same } from "../model/bytes.js";
+import { type Bytes, MIB, NONE, hex, same } from "../model/bytes.js";
 import { RULES } from "../model/rules.js";
 import {
   type Schema,
@@ -82,7 +82,8 @@ const builtPackage = object({
   carried: orDefault<boolean | null>(boolean, null),
 });
 
-const start = object({ seed: orNull(digest), clock_ms: integer(0n, CLOCK_MS_MAX) });
+const readings = orDefault(base64, NONE);
+const start = object({ seed: orNull(digest), clock_ms: integer(0n, CLOCK_MS_MAX), readings });
 
 const nativeRuntime = object({
   kind: oneOf("native"),
@@ -106,6 +107,7 @@ const nativeRuntime = object({
     skips_missing: boolean,
     later_starts: orDefault(list(start, STARTS_MAX), []),
     withholds_seeds: orDefault(boolean, false),
+    readings,
   }),
   tools: orDefault(condaFiles, []),
   builds: orDefault(list(builtPackage), []),
@@ -236,7 +238,12 @@ const needsSourcesFormat = ({ runtime }: Recipe): boolean =>
 export const withholdsSeeds = ({ runtime }: Recipe): boolean =>
   runtime.kind === "native" && runtime.settings.withholds_seeds;
 
+/** Whether a rerun repeats the times that the author's run has read, so that it confirms no duration. */
+export const hasReadings = ({ runtime }: Recipe): boolean =>
+  runtime.kind === "native" && [runtime.settings, ...runtime.settings.later_starts].some((one) => one.readings.length);
+
 const needsFourthFormat = (recipe: Recipe): boolean =>
+  hasReadings(recipe) ||
   recipe.tree !== null ||
   withholdsSeeds(recipe) ||
   (recipe.runtime.kind === "native" && recipe.runtime.settings.later_starts.length > 0);

@@ -80,9 +80,10 @@ function encodeSettings({ settings }: NativeRuntime, clockMs: bigint): Bytes {
     ...shared,
     type: "run_settings",
     seed: hexToBytes(settings.seed),
-    later_starts: settings.later_starts.map(({ seed, clock_ms }) => ({
+    later_starts: settings.later_starts.map(({ seed, clock_ms, readings }) => ({
       seed: seed === null ? null : hexToBytes(seed),
       clock_ms: Number(clock_ms),
+      readings,
     })),
     clock_ms: clockMs,
     preloaded_modules: [],

@@ -30,7 +30,8 @@ OUTPUT_LIMIT = "/dev/job/output-limit"
 """A file that exists if the job has large inputs. It gives the determinism shim the maximum size of an input that may
 be updated in place (`determinism/c/inputs.c`)."""
 REAL_CLOCK = "/dev/job/real-clock"
-"""If this file exists, the shim and the starter give the job the machine's clock (`determinism/c/true_time.c`)."""
+READINGS = "/dev/job/readings"
+"""With one of these files, the job gets true time (`determinism/c/true_time.c`)."""
 DISK_CLOCK_MS_MAX = 2**32 * 1000
 """The latest start time whose file timestamps fit on a disk (`sandbox/disk_tree.py`)."""
 LINKS = {"/bin": "usr/bin", "/lib": "usr/lib", "/lib64": "usr/lib64"}
@@ -140,6 +141,7 @@ def _with_edition_starter(command: JailCommand, task: Task, edition: Edition, st
         system_files=command.system_files
         | _files_for_inputs(task, is_on_disk=bool(disk_folder))
         | ({REAL_CLOCK: b""} if settings.has_real_clock else {})
+        | ({READINGS: settings.readings} if settings.readings or task.records_clock else {})
         | {IMAGE: starter_image},
         disk_folder=disk_folder,
         moved_folder=settings.folder,

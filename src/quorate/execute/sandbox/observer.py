@@ -2,8 +2,8 @@
 
 inotify reports reads, even by static programs. The determinism shim (`determinism/c/observations.c`) adds entries with
 a letter: P for a path that was tested, U for a file updated in place, M for a missing path, V for a variable that is
-not set, C for a process that started, X for one whose program did not start, Z for one that failed, and F for a failed
-system(3). Another back end could fill the same `Observation` with a tracer.
+not set, C for a process that started, X for one whose program did not start, Z for one that failed, F for a failed
+system(3), and R for a reading of the clock. Another back end could fill the same `Observation` with a tracer.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
+import re
 import signal
 import struct
 from collections.abc import Iterator, Mapping
@@ -23,6 +24,7 @@ from quorate.execute.frames import READ_BYTES
 from quorate.execute.sandbox import scratch
 from quorate.execute.sandbox.command import JailCommand
 from quorate.execute.sandbox.result_files import find_inputs
+from quorate.model.runs.run_settings import READINGS_BYTES_MAX
 
 FAILURES_MAX = 100
 LOOKUPS_MAX = 20_000
@@ -77,7 +79,7 @@ class Observer:
     def finish(self) -> Observation:
         """Return the observation. Call this after all processes have ended, and before their files are read."""
         self.poll()
-        texts: dict[bytes, set[str]] = {kind: set() for kind in (b"P", b"U", b"M", b"V", b"X")}
+        texts: dict[bytes, set[str]] = {kind: set() for kind in (b"P", b"U", b"M", b"V", b"X", b"R")}
         commands: dict[str, str] = {}
         programs: set[str] = set()
         failed: dict[FailedCommand, None] = {}
@@ -99,6 +101,7 @@ class Observer:
             missing=tuple(sorted(texts[b"M"] - texts[b"P"])[:LOOKUPS_MAX]),
             unset=tuple(sorted(texts[b"V"])[:LOOKUPS_MAX]),
             programs=tuple(sorted(programs)[:LOOKUPS_MAX]),
+            readings=_pack_readings(texts[b"R"]),
         )
 
     def _find_moved(self) -> Iterator[str]:
@@ -124,6 +127,13 @@ def _read_entries() -> Iterator[tuple[bytes, str]]:
     words = scratch.OBSERVATIONS.read_bytes().split(b"\0")[:-1]
     for kind, text in zip(words[::2], words[1::2], strict=False):
         yield kind, text.decode(errors="replace")
+
+
+def _pack_readings(texts: set[str]) -> bytes:
+    """Pack texts with an index and a time, as the shim reads them back."""
+    found = (re.fullmatch(r"([0-9]{1,9}) ([0-9]{1,15})", text) for text in texts)
+    times_us = {int(one[1]): int(one[2]) for one in found if one}
+    return b"".join(struct.pack("<q", times_us.get(index, 0)) for index in range(len(times_us)))[:READINGS_BYTES_MAX]
 
 
 def _name_programs(command: str) -> list[str]:

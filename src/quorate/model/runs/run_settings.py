@@ -24,6 +24,10 @@ STARTS_MAX = STEPS_MAX + ELEMENTS_MAX
 CLOCK_MS_MAX = 2**62 // 10**6
 """The determinism shim, which simulates the job's clock, counts nanoseconds in 64 bits."""
 
+READINGS_BYTES_MAX = 64 * KIB
+Readings: TypeAlias = Annotated[bytes, msgspec.Meta(max_length=READINGS_BYTES_MAX)]
+"""The true times at which an earlier run's own code has read the clock (`execute/determinism/c/true_time.c`)."""
+
 StepKind: TypeAlias = Literal[
     "python", "module", "notebook", "function", "r", "r_markdown", "r_notebook", "shell", "make"
 ]
@@ -63,6 +67,7 @@ class StepStart(Part, frozen=True):
 
     seed: Bytes32 | None
     clock_ms: Annotated[int, msgspec.Meta(ge=0, le=CLOCK_MS_MAX)]
+    readings: Annotated[Readings, Since(SEED_PROTOCOL)] = b""
 
     @property
     def changes(self) -> dict[str, object]:
@@ -107,6 +112,7 @@ class RunSettings(Value, frozen=True, tag="run_settings"):
     has_real_clock: Annotated[bool, Since(SEED_PROTOCOL)] = False
     """Whether the run gets the machine's clock, so that no other run gives the same bytes."""
     later_starts: Annotated[tuple[StepStart, ...], msgspec.Meta(max_length=STARTS_MAX), Since(SEED_PROTOCOL)] = ()
+    readings: Annotated[Readings, Since(SEED_PROTOCOL)] = b""
 
     def __post_init__(self) -> None:
         """`folder` and `home` are absolute paths. `clock_ms` is before the year 2116."""

@@ -124,9 +124,11 @@ def withhold_seeds(run: RecipeRun, salts: Mapping[str, str]) -> tuple[RecipeRun,
     """Return the run with only a salted digest of its seeds, and the entry for `Opening.starts`.
 
     With the seeds, readers could compute each salt, key or noise that the steps have drawn for the withheld data.
+    The readings of the clock would show how long each part of that data took.
     """
     sha256 = _digest_starts(salts[SEEDS_PATH], run.starts)
-    return run.with_native_settings(seed=sha256, later_starts=(), withholds_seeds=True), {sha256: run.starts}
+    withheld = run.with_native_settings(seed=sha256, readings=b"", later_starts=(), withholds_seeds=True)
+    return withheld, {sha256: run.starts}
 
 
 def open_seeds(run: RecipeRun, opening: Opening) -> RecipeRun:

@@ -228,8 +228,9 @@ class _Prober:
         if isinstance(found, list):
             self.reproduced.update(found)
             # The steps will restart without these files. Cache this result, so that this step need not run again.
-            result = StepInputs(probe.task, {}).describe_result(done)
-            self._record.store(probe.step.entry_name, replace(result, start=probe.step.result.start))
+            if not (start := probe.step.result.start).readings:  # those were the times of another computation
+                result = StepInputs(probe.task, {}).describe_result(done)
+                self._record.store(probe.step.entry_name, replace(result, start=start))
         else:
             self._record.state.checks.append(_hash_finding(probe.key, found))
             self._record.save()

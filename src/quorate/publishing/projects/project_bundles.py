@@ -88,6 +88,7 @@ from quorate.publishing.projects.step_starts import (
     has_used_start,
     list_starts,
     record_starts,
+    without_readings,
 )
 from quorate.publishing.recipe_runs import JobParts, RecipeRun, read_run
 from quorate.publishing.version_changes import list_version_changes
@@ -350,6 +351,7 @@ class ProjectBundleMaker(BundleMaker):
                 verdict = "are results, so they are" if names[1:] else "is a result, so it is"
                 self._progress("again", f"{some(names)} {verdict} computed and not read")
                 folders = (one for one in tree.folders if reproduced.isdisjoint([one, *list_parents([one])]))
+                run = run._replace(steps=tuple(map(without_readings, run.steps)))
                 run = self._repeat(project, run, tree.without(reproduced)._replace(folders=frozenset(folders)))
                 restricted = []
                 earlier = None

@@ -306,7 +306,8 @@ class Project:
         if self._request.seed is None:  # No step runs with this seed. It only tells their stored results apart.
             task = with_starts(task, [StepStart(COMMON_SEED, 0)])
         earlier = {step.entry_name: step.result.start for step in run.steps}
-        chain = StepChain(replace(task, result_folder=str(folder.path), is_observed=True))
+        observed = replace(task, is_observed=True, records_clock=not self._choices.clock_ms)
+        chain = StepChain(replace(observed, result_folder=str(folder.path)))
         origin = replace(
             draft.origin, sent=(*view.drafted, *view.tree.files, *view.tree.folders, *view.tree.links, *view.hidden)
         )
@@ -327,7 +328,8 @@ class Project:
                     ends |= await self._run_together(await get_engine(), run, chain, missing, watch)
                     self.record.state.submitted_starts = {}
                 for inputs in takewhile(lambda _: not chain.is_finished, pending):
-                    step = await _add_to_chain(chain, names[0], inputs, ends[inputs], watch)
+                    started = inputs.with_start(ends[inputs][0].start)  # now with the times that it has read
+                    step = await _add_to_chain(chain, names[0], started, ends[inputs], watch)
                     # The copies for a link that a step has made are no inputs.
                     step = step._replace(inputs=step.inputs.intersection(view.tree.files))
                     run = run._replace(steps=(*run.steps, step))

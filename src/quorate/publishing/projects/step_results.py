@@ -48,7 +48,8 @@ class StepResult(msgspec.Struct, frozen=True):
     `tested` the size and time. `visible` has all paths that the step could see, and `used` the directories it needed. A
     path that appears or disappears matters if it is in `created`, or matches `listings` or `sought`. `missing` and
     `unset` are the absolute paths and the variables that any process of the step has looked for in vain.
-    `programs` names what those processes ran. `start` has the step's seed and clock, unless the user named them.
+    `programs` names what those processes ran. `start` has the step's seed and clock, unless the user named them, and
+    the times that it has read.
     """
 
     key: bytes
@@ -129,7 +130,7 @@ class StepInputs:
         The `patterns` and `findings` from the analysis of the code are omitted, because they affect only what is
         recorded. The memory limit is omitted too, because it varies with the machine's load.
         """
-        settings = replace(self._settings, file_times=(), empty_folders=(), patterns=(), findings=())
+        settings = replace(self._settings, file_times=(), empty_folders=(), patterns=(), findings=(), readings=b"")
         packages = [(path, self._hash(path)) for path in self.tree.files if not is_users_file(path)]
         return self._digest("step key", settings, packages, *self._describe_tree())
 
@@ -183,7 +184,7 @@ class StepInputs:
             missing=seen.missing if seen else (),
             unset=seen.unset if seen else (),
             programs=seen.programs if seen else (),
-            start=self.start,
+            start=replace(self.start, readings=seen.readings) if seen and seen.readings else self.start,
         )
 
     def is_unchanged(self, earlier: StepResult) -> bool:

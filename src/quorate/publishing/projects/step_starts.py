@@ -104,7 +104,8 @@ def read_present_ms(earlier: Sequence[StepRun] = ()) -> int:
 
 def _prefer(known: StepStart, fresh: StepStart) -> StepStart:
     """Return the `fresh` start with the values of the `known` one. What the user has named stays empty."""
-    return StepStart(fresh.seed and (known.seed or fresh.seed), fresh.clock_ms and (known.clock_ms or fresh.clock_ms))
+    seed = fresh.seed and (known.seed or fresh.seed)
+    return StepStart(seed, known.clock_ms or fresh.clock_ms, known.readings) if fresh.clock_ms else StepStart(seed, 0)
 
 
 def with_starts(task: Task, starts: Sequence[StepStart]) -> Task:
@@ -115,6 +116,11 @@ def with_starts(task: Task, starts: Sequence[StepStart]) -> Task:
 
 def list_starts(steps: Sequence[StepRun]) -> list[StepStart]:
     return [step.result.start for step in steps]
+
+
+def without_readings(step: StepRun) -> StepRun:
+    """Return the step with a start from which it takes its times anew, because it will compute something else."""
+    return step._replace(result=replace(step.result, start=replace(step.result.start, readings=b"")))
 
 
 def has_drawn_secrets(result: StepResult) -> bool:
@@ -130,7 +136,9 @@ def has_used_start(step: StepRun) -> bool:
     """Return whether the step was seen to use a seed or a clock that the user has not named."""
     start = step.result.start
     return bool(
-        (start.seed and has_drawn_numbers(step)) or (start.clock_ms and list_recorded(step.result.done, "clock"))
+        (start.seed and has_drawn_numbers(step))
+        or start.readings
+        or (start.clock_ms and list_recorded(step.result.done, "clock"))
     )
 
 
@@ -149,7 +157,8 @@ def record_starts(record: ProjectRecord, steps: Sequence[StepRun], *, are_publis
             read = sorted(step.result.read)
             inputs = _digest_inputs(StepInputs(step.task, outputs), read)
             seed = (start.seed or b"").hex()
-            published = PublishedStart(step.name, seed, start.clock_ms, inputs, _digest_result(step.result), read)
+            clock_ms = 0 if start.readings else start.clock_ms  # each copy takes its own times
+            published = PublishedStart(step.name, seed, clock_ms, inputs, _digest_result(step.result), read)
             if len(msgspec.json.encode(published)) < LINE_BYTES_MAX // 2:
                 state.starts[step.entry_name[:LOCK_NAME_CHARACTERS]] = published
         outputs |= step.outputs
