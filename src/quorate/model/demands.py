@@ -41,9 +41,11 @@ NO_NETWORK = "no-network"
 """With this word, the result of a script counts although it has tried to reach the network."""
 MISSING_PACKAGES = "missing-packages"
 """With this word, the result of a script counts although it has lacked a package or a program."""
+C_LOCALE = "c-locale"
+"""With this word, the result of a script counts although it has named a locale, and got the locale C."""
 LOST_FILES = "lost-files"
 """With this word, a run counts although it has left something that a result cannot contain, such as a pipe."""
-SCRIPT_WORDS = (KNOWN_SEED, OLD_DATA, UNSENT_VARIABLES, NO_NETWORK, MISSING_PACKAGES, LOST_FILES)
+SCRIPT_WORDS = (KNOWN_SEED, OLD_DATA, UNSENT_VARIABLES, NO_NETWORK, MISSING_PACKAGES, C_LOCALE, LOST_FILES)
 """The words for `allow` that concern a script wherever it runs."""
 CLIENT_WORDS = (CUT_TEXT, RAY, DATA_RANGE, *SCRIPT_WORDS)
 """The words for `allow` that only the client acts on. They enter neither a signed job nor a draft's fingerprint."""

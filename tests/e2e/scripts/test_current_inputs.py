@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from tests.support.networks.network import running
+from tests.support.programs.native import native_visible
 from tests.support.programs.runtimes import runtimes_visible
 from tests.support.programs.scripts import write
 from tests.support.terminal import cli_for
@@ -73,6 +74,14 @@ def test_a_later_command_in_another_shell_does_not_accept_the_result(typed, monk
     typed(f"{RUN} job.py", is_refused=True)
     monkeypatch.delenv("THRESHOLD")
     assert "--env THRESHOLD" in " ".join(typed("result", is_refused=True).err.split())
+
+
+@pytest.mark.parametrize("line", [". ./lib/outer.sh", 'source "$(dirname "$0")/lib/outer.sh"'])
+def test_a_variable_counts_that_only_a_sourced_file_reads(typed, line):
+    files = {"lib/outer.sh": "source lib/inner.sh", "lib/inner.sh": "limit=${THRESHOLD:-fallback}"}
+    write(files | {"job.sh": f"{line}\necho $limit"})
+    with native_visible():
+        assert typed("run --here --dir lib job.sh").out == "0.01\n"
 
 
 def test_variables_that_are_only_set_or_harmless_stop_nothing(typed, monkeypatch):

@@ -75,7 +75,7 @@ def test_no_scope_admits_a_new_mode_by_naming_only_the_modes_that_refuse(name: s
         (Mode.JOB, {"wasm": "a", "container": "b"}, "^wasm: --wasm cannot be used with --container"),
         (Mode.JOB, {"profile": "pure", "container": "b"}, "^profile: "),
         (Mode.JOB, {"send_needed": True, "skip_missing": True}, "^send-needed: "),
-        (Mode.JOB, {"fetch_private": True, "skip_missing": True}, "^fetch-private: "),
+        (Mode.JOB, {"fetch_private": True, "key": "a"}, "^fetch-private: "),
         (Mode.JOB, {"fetch": True, "key": "k"}, "--fetch cannot be used with --key, because fetching needs a second"),
         (Mode.PROJECT, {"away": True}, "fix: omit --away, or save the command with --save and then run"),
         (Mode.PROJECT, {"key": "k"}, "fix: omit --key$"),

@@ -15,7 +15,7 @@ from quorate.client.drafting.unsent_files import RunAgain, send_unsent
 from quorate.client.records.draft_origin import Origin, Unsent
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
-from quorate.errors import UnsentFiles
+from quorate.errors import BadScript, UnsentFiles
 from quorate.model.runs.workspace import NO_WORKSPACE
 from quorate.scripts.request import RunRequest
 
@@ -87,6 +87,14 @@ def test_a_program_that_did_not_start_counts_if_the_user_has_it_and_names_it(mon
     Path("report.py").write_text(code)
     with pytest.raises(UnsentFiles, match="needs pandoc") if is_rejected else nullcontext():
         require_complete(f"programs\0/usr/bin/{program}\0", allowed=())
+
+
+def test_a_locale_that_the_script_names_rejects_the_result(monkeypatch) -> None:
+    monkeypatch.setenv("LC_ALL", "sv_SE.UTF-8")
+    with pytest.raises(BadScript, match=r"locale pt_BR.*--allow c-locale"):
+        require_complete("locales\0pt_BR\0", allowed=())
+    require_complete("locales\0pt_BR\0", allowed=("c-locale",))
+    require_complete("locales\0\0locales\0C.UTF-8\0", allowed=())
 
 
 def test_a_file_that_the_user_lacks_too_is_not_missed() -> None:

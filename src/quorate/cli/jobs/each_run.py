@@ -45,7 +45,7 @@ from quorate.execute.native.array_elements import SEED_VARIABLE
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
 from quorate.market.amount_formatting import in_credits
-from quorate.model.demands import OLD_DATA
+from quorate.model.demands import C_LOCALE, OLD_DATA
 from quorate.model.program import NATIVE
 from quorate.model.runs.step_array import ELEMENTS_FOLDER, PLACEHOLDER
 from quorate.model.runs.workspace import RunInput
@@ -170,8 +170,9 @@ def draft_each(
     asked = request
     if stored:  # a batch goes on with the data sets that it began with
         request = dataclasses.replace(request, allow=(*request.allow, OLD_DATA), user_variables=stored.variables)
-    if stored and stored.guesses_entrypoint and options.skip_missing:  # and with what its release has accepted
-        request = dataclasses.replace(request, allow=(*request.allow, *ONCE_SKIPPED))
+    if stored and stored.guesses_entrypoint:  # and with what an earlier release has accepted
+        accepted = (C_LOCALE, *ONCE_SKIPPED) if options.skip_missing else (C_LOCALE,)
+        request = dataclasses.replace(request, allow=(*request.allow, *accepted))
     if is_script and stored and request.needed == "ask":
         request = dataclasses.replace(request, needed="send")
     if runs[0].sweep and not is_script and request.needed == "send":  # here it only covers the runs' own files

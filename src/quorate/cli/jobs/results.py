@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from quorate.model.outcome import Receipt
     from quorate.model.responses.views import JobView
 
-Loss = Literal["known-seed", "lost-files", "missing-packages", "no-network", "unsent-variables"]
+Loss = Literal["c-locale", "known-seed", "lost-files", "missing-packages", "no-network", "unsent-variables"]
 
 
 @Parameter(name="*")

@@ -77,7 +77,7 @@ FOR_SCRIPTS = Scope(SCRIPTS)
 FOR_FETCHING = Scope(
     SCRIPTS & ~(Mode.EACH | ANY_COMMAND),
     fixes={Mode.SUBMIT: "use quorate run, because fetching needs a second run"},
-    excludes=("skip_missing", "key"),
+    excludes=("key",),
     reasons={"key": "fetching needs a second run"},
 )
 FOR_STEPS = replace(FOR_SCRIPTS, modes=SCRIPTS & ~(Mode.EACH | Mode.WASM_BUNDLE), deferred=Mode.WASM_BUNDLE)
@@ -339,8 +339,8 @@ class JobOptions(TableOptions):
     decimal places that follow from the data. known-seed: secrets, or noise over withheld data, come from a seed that
     others know. old-data: a data set whose files you have changed since you added it. unsent-variables: the script
     does not get a variable that it reads and that you have set. no-network: the script tries in vain to reach the
-    network. missing-packages: it lacks a package or a program, and goes on. lost-files: the program leaves what a
-    result cannot contain, such as a pipe. Repeatable."""
+    network. missing-packages: it lacks a package or a program, and goes on. c-locale: it names a locale, and gets the
+    locale C. lost-files: the program leaves what a result cannot contain, such as a pipe. Repeatable."""
     measurement: Annotated[tuple[str, ...], Parameter(group=CHECKED), Scope(PROVIDERS & ~Mode.MODEL)] = ()
     """With --privacy enclave: use only SEV-SNP or TDX machines with this launch measurement, in hex. Repeatable. This
     has never run on real hardware, so it needs --allow untested-enclave."""

@@ -9,7 +9,7 @@ from typing import Literal, NamedTuple, TypeAlias
 import msgspec
 
 from quorate.files.job_paths import JobFolders
-from quorate.model.demands import LOST_FILES, MISSING_PACKAGES, NO_NETWORK
+from quorate.model.demands import C_LOCALE, LOST_FILES, MISSING_PACKAGES, NO_NETWORK
 
 ORIGIN_BYTES_MAX = 2**25
 ARGUMENTS_CHARACTERS_MAX = 1_000
@@ -100,7 +100,7 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
     def list_allowed(self) -> tuple[str, ...]:
         """Return the words of --allow for the losses with which the result still counts."""
         if self.allowed is None:
-            return ONCE_SKIPPED if self.skips_missing else ()
+            return (C_LOCALE, *ONCE_SKIPPED) if self.skips_missing else (C_LOCALE,)
         return self.allowed
 
     def runtime_as_data(self) -> dict[str, object]:

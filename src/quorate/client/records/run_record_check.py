@@ -41,7 +41,7 @@ from quorate.files.job_paths import JobFolders, name_of
 from quorate.files.operating_system import IS_WINDOWS, is_remote_path, normal_path, relative_path, with_slashes
 from quorate.files.recorded_texts import list_recorded_texts
 from quorate.files.user_notes import ReaderNote, note_unsent_variables
-from quorate.model.demands import KNOWN_SEED, LOST_FILES, MISSING_PACKAGES, NO_NETWORK, UNSENT_VARIABLES
+from quorate.model.demands import C_LOCALE, KNOWN_SEED, LOST_FILES, MISSING_PACKAGES, NO_NETWORK, UNSENT_VARIABLES
 from quorate.model.runs.workspace import FILES_MAX
 from quorate.scripts.excluded_files import Sieve
 from quorate.scripts.file_consent import OPTIONS_MAX, missed_modules_error
@@ -158,6 +158,7 @@ class RunRecord:
             raise UnsentFiles(message, fix=Fix(way, Options(allow=[MISSING_PACKAGES])))
         require_sound_run(self._texts, self._origin)
         self._require_own_paths()
+        self._require_locales()
         if on_unsent and (names := self._list_unopened()) and all(part.ok for part in self._parts):
             on_unsent([Unsent("", name, tool="unopened") for name in names])
 
@@ -166,7 +167,8 @@ class RunRecord:
 
         A program counts if it would have started here and the user's code names it. Libraries try many in vain.
         """
-        if not (self._origin and self._origin.folder) or self._allows(MISSING_PACKAGES):
+        origin = self._origin
+        if not (origin and origin.folder) or origin.allowed is None or self._allows(MISSING_PACKAGES):
             return []
         if not any(map(self._of, ("python_packages", "r_packages", "programs"))):
             return []
@@ -285,6 +287,13 @@ class RunRecord:
                 "/NAME runs in /"
             )
             raise BadScript(message, field=origin.script, fix="use a relative path, or add --runtime native")
+
+    def _require_locales(self) -> None:
+        """Raise BadScript if the script has named a locale. No machine would accept that name and go on with C."""
+        if self._origin and not self._allows(C_LOCALE) and (names := _locales(self._of("locales"))):
+            message = f"the script selects the locale {some(names)}, but a job formats and sorts as in the locale C"
+            way = "format numbers and dates without the module locale, or accept the result with "
+            raise BadScript(message, field=self._origin.script, fix=Fix(way, Options(allow=[C_LOCALE])))
 
     def unreached(self) -> list[Unsent]:
         """Return what the run tried to reach over the network, unless the user has accepted that."""

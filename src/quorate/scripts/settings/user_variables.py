@@ -46,6 +46,8 @@ _LOOKUP = re.compile(
     r"""|["'](\w+)\\?["'] (?:not )?in (?:os\.)?environ"""
 )
 """Matches where Python or R reads a variable by a literal name, also in the JSON of a notebook."""
+_SOURCING = re.compile(r"(?m)(?:^|[;&|{]|\bthen|\bdo)[ \t]*(?:source|\.|-?include)[ \t]+([^\n;&|#]+)")
+"""Matches where bash or make reads another file as a part of itself, with the rest of that command."""
 
 
 def list_user_variables(sent: Collection[str] = ()) -> list[str]:
@@ -72,9 +74,23 @@ def with_named_variables(request: RunRequest, script: str, code: Sequence[RunFil
     """Apply `with_variables` to those that the steps' own `code` names. Other sent scripts may never run."""
     named = {first or second for text in _read_own(code) for first, second in _LOOKUP.findall(text)}
     of_shells = (file for file in code if kind_of_file(Path(name_of(file.path))) in SHELL.kinds)
-    named |= list_used_variables("\n".join(_read_own(of_shells)))
+    named |= list_used_variables(_with_sourced_files(request, "\n".join(_read_own(of_shells))))
     unsent = sorted(named.intersection(list_unsent_variables(request)))
     return with_variables(request, script, unsent) if unsent else request
+
+
+def _with_sourced_files(request: RunRequest, text: str) -> str:
+    """Return shell code together with the files that it sources. A path often begins with a variable, so the last
+    part is enough to find a file among those of the job, or beside the script."""
+    texts, seen = [text], set[Path]()
+    for each in texts:  # this list grows
+        for word in re.findall(r"[\w./-]+", " ".join(_SOURCING.findall(each))):
+            name = word.rpartition("/")[2]
+            sent = (source for source in request.sources.values() if source.name == name)
+            for path in {*sent, Path(word.lstrip("/")), Path(request.program).parent / word.lstrip("/")} - seen:
+                seen.add(path)
+                texts += [path.read_text("utf-8", "replace")] if path.is_file() else []
+    return "\n".join(texts)
 
 
 def _read_own(files: Iterable[RunFile]) -> list[str]:
@@ -89,10 +105,7 @@ def with_variables(request: RunRequest, script: str, names: Sequence[str]) -> Ru
         allowance = Options(allow=[UNSENT_VARIABLES])
         way = f"add env={{{', '.join(f'{name!r}: ...' for name in names)}}}"
         if request.command_with:
-            options = Options(env=list(names))
-            way = f"type: {request.command_with(options.as_words())}"
-            if request.is_project and not way.startswith("type: quorate "):  # `publish` has no --env
-                way = f"pass {options.for_command_line()} to quorate run, where --save keeps it for publish"
+            way = f"type: {request.command_with(Options(env=list(names)).as_words())}"
         raise describe_unsent(script, names, Fix("to run without that, add ", allowance, f"; to send it, {way}"))
     request.note(f"{script} reads the variable {some(names)}: included; the job stays on this machine")
     return replace(request, environment={**request.environment, **{name: os.environ[name] for name in names}})
