@@ -175,6 +175,8 @@ def _unsent_error(
     what = f"{script_name} reads {_describe_needs(doubtful)}, which the job does not have{readers}"
     if request.command_with:
         way = "pass --skip-missing in place of --send-needed" if request.needed == "send" else "add --skip-missing"
+        if request.is_project and "--send-needed" not in (command := request.command_with(["--skip-missing"])):
+            way = f"run `{command}`"  # `publish` does not have that option
         return UnsentFiles(what, fix=f"to run without them, {way}; to send them, type: {request.command_with(words)}")
     lists = {
         "files": [

@@ -15,6 +15,7 @@ from quorate.files.operating_system import IS_WINDOWS, is_terminal, open_termina
 from quorate.files.user_notes import RiskyQuestion
 
 OFFER_WAIT_S = 15
+SWITCHES_OF_PUBLISH = ("--force", "--json", "--new-clock", "--plain-run")
 
 typed: list[str] = []
 """The current command's arguments. `sys.argv` is wrong in a warm process, which is preloaded before the command."""
@@ -135,12 +136,18 @@ def _read_answer(fd: int, prompt: str, reminder: str, is_valid: Callable[[str], 
 def command_with(options: Sequence[str]) -> str:
     """Return the current command line with `options` right after the subcommand, where Quorate will parse them.
 
-    For a command other than `run`, `submit` or `quote`, return "add" followed by the options.
+    `publish` lacks most options, so it becomes the `run --bundle` that it stands for. For any other command than `run`,
+    `submit` or `quote`, return "add" followed by the options.
     """
-    places = (place + 1 for place, word in enumerate(typed) if word in ("run", "submit", "quote"))
+    places = (place + 1 for place, word in enumerate(typed) if word in ("run", "submit", "quote", "publish"))
     if not (at := next(places, 0)):
         return "add " + quote_words(options)
-    return command_of((*typed[:at], *options, *typed[at:]))
+    if typed[at - 1] != "publish":
+        return command_of((*typed[:at], *options, *typed[at:]))
+    bundle = at
+    while typed[bundle].startswith("--"):
+        bundle += 1 if "=" in typed[bundle] or typed[bundle] in SWITCHES_OF_PUBLISH else 2
+    return command_of((*typed[: at - 1], "run", *options, *typed[at:bundle], "--bundle", *typed[bundle:]))
 
 
 def advise_options(options: Sequence[str]) -> str:
