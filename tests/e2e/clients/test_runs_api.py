@@ -9,6 +9,7 @@ import httpx2
 import pytest
 from starlette.responses import Response
 from tests.support.commands import quorate
+from tests.support.fakes.download_server import serving
 from tests.support.networks.network import Network, running
 from tests.support.programs import guests
 from tests.support.programs.runtimes import runtimes_visible
@@ -65,6 +66,15 @@ async def test_a_script_runs_once_with_its_files_and_says_that_it_had_no_vote(
     assert (result["output"], result["voted"]) == ("['main.py', '-n', 'a b'] a=b Elbe 1000 False\n", False)
     assert [(await http.get(file["url"])).content for file in result["files"]] == [b"\0\xff"]
     assert (await http.get(started["url"] + "/files/other?skip-missing=yes")).status_code == 404
+
+
+async def test_skipping_files_does_not_accept_an_attempt_to_reach_the_network(http: httpx2.AsyncClient) -> None:
+    with serving() as server:
+        source = f"import urllib.request\ntry: urllib.request.urlopen('{server.url}/a')\nexcept Exception: print(0)"
+        url = (await http.post(RUNS, **form(source.encode()))).json()["url"]
+        assert "?allow=no-network" in (await http.get(url + "?skip-missing=yes")).json()["error"]
+    assert (await http.get(url + "?allow=no-network")).json()["output"] == "0\n"
+    assert (await http.get(url + "?allow=all")).json()["title"] == "InvalidField"
 
 
 async def test_uploaded_written_and_temporary_files_are_not_lacked(http: httpx2.AsyncClient) -> None:
