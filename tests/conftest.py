@@ -56,9 +56,11 @@ os.environ.setdefault("QUORATE_TEST_RUNTIMES", str(RuntimeStore().folder))
 os.environ["QUORATE_RUNTIMES"] = os.devnull
 """A test sees the runtimes of this machine only if it asks for them: see `tests/support/programs/runtimes.py`."""
 os.environ["QUORATE_NATIVE"] = "off"
+"""Likewise the native lane: see `tests/support/programs/native.py`. Without it, a function must name its runtime."""
+for variable in ("VIRTUAL_ENV", "CONDA_PREFIX"):  # jobs would get the packages of whoever runs the tests
+    os.environ.pop(variable, None)
 for origin in ("CRAN", "BIOCONDUCTOR", "GITHUB", "GITLAB", "BITBUCKET"):  # nothing listens there
     os.environ[f"QUORATE_{origin}_MIRROR"] = "http://127.0.0.1:1"
-"""Likewise the native lane: see `tests/support/programs/native.py`."""
 os.environ["QUORATE_BIOCONDA_MIRROR"] = "off"
 os.environ["QUORATE_DEBIAN_SNAPSHOT"] = "off"
 SOCKETS = tempfile.TemporaryDirectory(prefix="q-", dir="/tmp")

@@ -46,7 +46,7 @@ def colour(ball, start, way):
     return (grey * (0.4 if distance_to(ball, hit, SUN) else 1),) * 3
 
 
-@quorate.job
+@quorate.job(runtime="python-small")  # only WebAssembly counts fuel
 def frame(moment, width):
     """The compressed rows of a square PNG picture. `moment` goes from 0 to 1."""
     ball, rows = (0, 1 + 6 * moment * (1 - moment), 0), bytearray()

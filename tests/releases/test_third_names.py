@@ -85,6 +85,8 @@ def drafted_map(**options: object) -> SimpleNamespace:
 @pytest.mark.slow
 @pytest.mark.parametrize("runtime", RELEASED_MAPS)
 def test_the_journal_and_the_parts_of_an_unfinished_map_are_found(runtime: str) -> None:
+    if runtime == "native":  # the release gave every native function this Python, and not its caller's
+        Path(".python-version").write_text("3.13")
     found = drafted_map(runtime=runtime)
     assert (found.journal, found.part, found.detached) == RELEASED_MAPS[runtime]
     assert drafted_map(runtime=runtime, nearest_versions=True).journal != found.journal

@@ -321,7 +321,8 @@ def test_a_segment_is_final_before_the_next_one_begins(typed):
 
 
 def test_a_map_holds_back_its_provisional_values(typed, network, monkeypatch):
-    write({"held.py": "import quorate\n@quorate.job(proof='confirm')\ndef cube(number):\n    return number**3\n"})
+    decorator = "@quorate.job(proof='confirm', runtime='python-small')"
+    write({"held.py": f"import quorate\n{decorator}\ndef cube(number):\n    return number**3\n"})
     monkeypatch.setenv("QUORATE_HOME", str(network.home))
     set_way(network, "holding", *range(3, 7))
     favour(monkeypatch, 1, 2)
@@ -342,7 +343,7 @@ def test_each_seed_may_be_a_chain(typed):
 def test_a_map_and_a_call_return_only_final_values(typed, network, monkeypatch):
     monkeypatch.setenv("QUORATE_HOME", str(network.home))
     source = """import quorate
-@quorate.job(proof="confirm", receipts="receipts")
+@quorate.job(proof="confirm", receipts="receipts", runtime="python-small")
 def square(number):
     return number**2
 print(square(9), square.map(range(4)))

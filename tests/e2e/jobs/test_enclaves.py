@@ -128,7 +128,7 @@ def test_the_same_computation_in_the_jail_on_shares_and_in_the_enclave(network: 
     needs_runtime("python-small")
     numbers, receipts = [3, 4, 12], list[Receipt]()
     on_shares = qs.program(lambda secret: qs.sum(secret * secret))
-    function = job(home=str(network.home), replication=3)(squares)
+    function = job(home=str(network.home), replication=3, runtime="python-small")(squares)
     for compute in (
         lambda: function(numbers),
         lambda: on_shares.run(qs.secret(numbers, range=(0, 20)), home=network.home),
@@ -179,7 +179,8 @@ def test_receipts_of_container_shares_and_enclave_differ_only_where_they_must(tm
     receipts = []
     switches = Switches(sim_enclave=True, containers=True)
     with runtimes_visible(), running(3, switches=switches) as network, network.client() as client:
-        in_enclave = job(home=str(network.home), replication=3, privacy="enclave", allow=["sim-enclave"])(squares)
+        function = job(home=str(network.home), replication=3, runtime="python-small")(squares)
+        in_enclave = function.options(privacy="enclave", allow=["sim-enclave"])
         for compute in (
             lambda: int(client.run(client.fit(builder_of(request).build()).draft).decrypt()),
             lambda: on_shares.run(qs.secret([3, 4, 12], range=(0, 20)), home=network.home),

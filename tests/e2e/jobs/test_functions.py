@@ -31,7 +31,7 @@ WITHOUT_A_GUARD = """
 import quorate, pytest
 print("the module runs")
 
-@quorate.job(files=["sales.csv"])
+@quorate.job(files=["sales.csv"], runtime="python")
 def top(region, n=3):
     import pandas as pd
     table = pd.read_csv("sales.csv")
@@ -72,7 +72,7 @@ def test_a_script_without_a_guard_gets_its_tables(capsys) -> None:
 def test_a_map_gives_what_a_loop_gives_as_one_private_job(client, capsys) -> None:
     offset = 10
 
-    @quorate.job(out="out")
+    @quorate.job(out="out", runtime="python-small")
     def power(base, exponent, *, unit):
         print("base", base)
         print("exponent", exponent, file=sys.stderr)
@@ -92,7 +92,7 @@ def test_a_map_gives_what_a_loop_gives_as_one_private_job(client, capsys) -> Non
 
 
 def test_only_the_calls_that_failed_run_again(client) -> None:
-    @quorate.job(files=["a"])
+    @quorate.job(files=["a"], runtime="python-small")
     def content(name):
         with open(name) as file:
             return file.read()
@@ -127,7 +127,7 @@ def test_a_cohort_on_this_machine_runs_no_more_chunks_than_it_has_cores(
 def test_a_result_that_is_no_value_does_nothing_here() -> None:
     attack = b"cos\nmkdir\n(Vran\ntR."
 
-    @quorate.job(proof="trust")
+    @quorate.job(proof="trust", runtime="python-small")
     def sly(forges):
         if forges:
             sys.modules["quorate.calling"].pack = lambda *_: attack
@@ -142,7 +142,7 @@ def test_a_result_that_is_no_value_does_nothing_here() -> None:
 
 
 def test_a_cancelled_call_raises() -> None:
-    @quorate.job(proof="trust")
+    @quorate.job(proof="trust", runtime="python-small")
     def endless():
         while True:
             pass
@@ -161,6 +161,7 @@ def example(name: str) -> dict:
 
 def test_a_sweep_goes_on_from_its_table_and_equals_the_serial_run(capsys) -> None:
     sweep = example("sweep.py")
+    sweep["simulate"] = sweep["simulate"].options(runtime="python-small")  # this network has no other
     sweep["main"](5)
     sweep["main"](POINTS)
     assert capsys.readouterr().out.endswith(f"computed {POINTS - 5} points; sweep.csv has {POINTS}\n")
@@ -182,7 +183,7 @@ def test_a_film_is_traced_again_where_the_fuel_ran_out(capsys) -> None:
 
 
 def test_with_few_credits_a_call_holds_less_and_says_so_if_that_ends_it(network, client) -> None:
-    @quorate.job
+    @quorate.job(runtime="python-small")
     def count(to):
         return sum(1 for _ in range(to))
 

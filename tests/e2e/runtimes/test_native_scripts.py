@@ -88,7 +88,7 @@ def test_a_map_takes_the_lane_of_a_single_call() -> None:
         return sys.platform
 
     assert platform.options(runtime="native").map(range(5)) == ["linux"] * 5
-    assert platform.map(range(2)) == ["wasi"] * 2
+    assert platform.map(range(2)) == [platform(0)] * 2
 
 
 def test_a_notebook_runs_again_with_the_file_that_it_lacked(network) -> None:

@@ -5,11 +5,13 @@ import sys
 
 import pytest
 from tests.support.programs.native import native_visible
+from tests.support.programs.runtimes import copy_runtime
 from tests.support.programs.scripts import write
 
-from quorate.environments.projects import local_pythons
-from quorate.errors import UserError
+from quorate.errors import UnsupportedMachine, UserError
 from quorate.execute.native import host_requirements
+from quorate.execute.runtimes.folder import VARIABLE
+from quorate.execute.runtimes.store import RuntimeStore
 
 pytestmark = pytest.mark.slow
 
@@ -24,8 +26,7 @@ def version():
 
 
 @pytest.fixture
-def version(monkeypatch):
-    monkeypatch.setattr(local_pythons, "is_own_checkout", lambda folder: False)  # as in a user's environment
+def version():
     write({"program.py": PROGRAM})
     with native_visible("python-small"):
         yield runpy.run_path("program.py")["version"]
@@ -36,11 +37,15 @@ def test_a_function_gets_the_python_of_its_caller(version, options):
     assert version.options(**options).here() == list(sys.version_info[:2])
 
 
-def test_a_named_runtime_brings_its_own_python(version):
+def test_a_named_runtime_brings_its_own_python(version, capsys):
     assert version.options(runtime="python-small").here() != list(sys.version_info[:2])
+    assert capsys.readouterr().err == ""
 
 
-def test_without_the_native_runtime_it_stops_and_names_the_other(version, monkeypatch):
-    monkeypatch.setenv(host_requirements.VARIABLE, "off")
-    with pytest.raises(UserError, match=r"this Python is for Python 3.*runtime='python"):
+def test_without_the_native_runtime_it_stops_and_names_one_that_is_installed(version, monkeypatch, tmp_path):
+    copy_runtime("python-small", RuntimeStore(tmp_path / "runtimes"))
+    monkeypatch.setenv(VARIABLE, str(tmp_path / "runtimes"))
+    monkeypatch.setattr(host_requirements, "lack", lambda is_own: UnsupportedMachine("this is no x86-64 machine"))
+    with pytest.raises(UserError, match=r"calling program is for Python 3.*no x86-64.*runtime='python-small'"):
         version.here()
+    assert version.options(runtime="python-small").here()

@@ -154,7 +154,7 @@ def test_a_table_chooses_its_runtime_and_comes_back_the_same() -> None:
     needs_runtime("python")
     pd = pytest.importorskip("pandas", reason="pandas is not installed")
 
-    @quorate.job
+    @quorate.job(runtime="python")
     def doubled(table):
         return table.assign(n=table.n * 2).set_index(["text", "bin"])
 

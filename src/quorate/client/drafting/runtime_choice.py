@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
@@ -40,6 +40,9 @@ from quorate.model.program import GIVEN
 from quorate.model.runs.workspace import PACKAGES, RunInput
 from quorate.model.serialization.codec import decode
 from quorate.verify.methods import method_of
+
+if TYPE_CHECKING:
+    from quorate.environments.pure.pin_checks import OtherEnvironment
 
 ADD_NATIVE_FIX = "on each provider, install your release and run quorate runtime add native"
 DATA_ON_DISK = (
@@ -106,7 +109,9 @@ class RuntimeChoice:
             await _pack(self._lanes.webassembly)
         except UnmetPin as error:
             what = f"{error.message}; natively, {self._lanes.native_loss}"
-            other = error.way_out if isinstance(error, OtherEnvironment) else Fix("stay in WebAssembly with ", NEAREST)
+            other = Fix("stay in WebAssembly with ", NEAREST)
+            if isinstance(error, OtherEnvironment):
+                other = await self._suggest_offered(error)
             raise UnmetPin(what, field=error.field, fix=Fix("choose --runtime native, or ", other)) from None
         except (UserError, WorldError):
             return  # WebAssembly cannot run it for another reason, so there is no choice to make
@@ -188,13 +193,21 @@ class RuntimeChoice:
             return await _pack(self._lanes.webassembly)
         except OtherEnvironment as error:
             what = f"{error.message}; the script needs the runtime native, but {why_not.message}"
-            raise UnmetPin(what, field=error.field, fix=Fix.join("; or ", (error.way_out, why_not.advice))) from None
+            fix = Fix.join("; or ", (await self._suggest_offered(error), why_not.advice))
+            raise UnmetPin(what, field=error.field, fix=fix) from None
         except (MissingPackage, BadScript) as error:
             try:
                 native = await _pack(self._lanes.native)
             except (UserError, WorldError):
                 raise error from None
             raise _needs_native_error(error, native, why_not) from None
+
+    async def _suggest_offered(self, error: OtherEnvironment) -> Fix:
+        """Return the advice to name the runtime that most operators have, so that the next attempt can run."""
+        from quorate.client.drafting.script_runtimes import choices_of
+
+        counts = [await self._count(choices_of([runtime], None)) for runtime in error.runtimes]
+        return error.suggest(error.runtimes[counts.index(max(counts))])
 
     async def _count(self, choices: Choices) -> int:
         """Return the most operators that offer one of `choices`, stopping at the first choice with enough of them."""

@@ -25,7 +25,7 @@ from quorate.environments.projects.local_pythons import (
     is_from_index,
     text_of,
 )
-from quorate.environments.projects.project import OWN_NAME, is_own_checkout, normalised
+from quorate.environments.projects.project import OWN_NAME, normalised
 from quorate.execute.packages.user_pythons import list_activated_prefixes
 
 _METADATA_FOLDER = re.compile(r"(?:^|/)site-packages/([^/]+\.(?:dist|egg)-info)(?:/|$)")
@@ -226,9 +226,9 @@ class ActivatedEnvironment:
 
 
 def find_activated_environment() -> ActivatedEnvironment | None:
-    """Return the activated environment, or None. The environment of Quorate's own checkout is ignored."""
+    """Return the activated environment, or None."""
     prefixes = list_activated_prefixes()
-    if not prefixes or is_own_checkout(prefixes[0].parent):
+    if not prefixes:
         return None
     environment = ActivatedEnvironment(prefixes[0])
     return environment if environment.is_conda or environment.imports.python else None

@@ -12,7 +12,7 @@ from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
 
-from quorate.environments.projects.project import folders_above, is_own_checkout, normalised
+from quorate.environments.projects.project import folders_above, normalised
 from quorate.errors import WorldError
 from quorate.execute.packages.pip_settings import read_pip_options
 from quorate.execute.packages.user_pythons import (
@@ -102,15 +102,13 @@ def environments(folder: Path, *, is_running: bool = False) -> list[Environment]
     If the script `is_running`, return only the environment of this process.
     """
     if is_running:
-        name = "" if is_own_checkout(Path(sys.prefix).parent) else "this Python"
-        python = "{}.{}".format(*sys.version_info) if name else ""
-        return [Environment([Path(entry).absolute() for entry in sys.path if entry], name, python)]
+        sites = [Path(entry).absolute() for entry in sys.path if entry]
+        return [Environment(sites, "this Python", "{}.{}".format(*sys.version_info))]
     first = _list_python_path()
     found: dict[tuple[Path, ...], Environment] = {}
     for prefix in (*list_activated_prefixes(), *list_nearby_prefixes(folder)):
-        label = () if is_own_checkout(prefix.parent) else (prefix.name, _python_of(prefix))
         sites = _list_sites(prefix)
-        found.setdefault(tuple(sites), Environment([*first, *sites], *label))
+        found.setdefault(tuple(sites), Environment([*first, *sites], prefix.name, _python_of(prefix)))
     for each in _list_chosen_pythons(folder):
         found.setdefault(tuple(each.sites), Environment([*first, *each.sites]))
     found.pop((), None)
@@ -144,7 +142,7 @@ def activated_python() -> tuple[str, str] | None:
     """Return the Python 3 version of the activated environment and its name for messages, or None. The environment in
     which Quorate itself runs is ignored, because it may be unrelated to the script."""
     prefix = next(iter(list_activated_prefixes()), Path(sys.prefix))
-    if os.path.realpath(prefix) == os.path.realpath(sys.prefix) or is_own_checkout(prefix.parent):
+    if os.path.realpath(prefix) == os.path.realpath(sys.prefix):
         return None
     version = _python_of(prefix)
     return (version, f"the environment {prefix.name}") if version.startswith("3.") else None

@@ -5,7 +5,7 @@ The versions in such a runtime are fixed, so the script then runs natively, or n
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from quorate.environments.projects.lock_files import hashes_in
@@ -27,12 +27,18 @@ _BENEATH = {"numpy": "contourpy matplotlib pandas scikit-learn scipy statsmodels
 
 
 class OtherEnvironment(UnmetPin):
-    """Raised if only its Python or the user's installed packages rule out a WebAssembly runtime, which `--runtime`
-    overrides. `what` names the difference."""
+    """Raised if only their Python or the user's installed packages rule out the WebAssembly `runtimes`, which
+    `--runtime` overrides. `what` names the difference."""
 
-    def __init__(self, message: str, runtime: str, what: str = "Python", field: str = "python") -> None:
-        self.way_out = Fix(f"accept the {what} of WebAssembly with ", Options(runtime=runtime))
-        super().__init__(message, field=field, fix=Fix("use the runtime native, or ", self.way_out))
+    def __init__(
+        self, message: str, runtimes: Sequence[PublishedRuntime], what: str = "Python", field: str = "python"
+    ) -> None:
+        self.runtimes = runtimes
+        self._what = what
+        super().__init__(message, field=field, fix=Fix("use the runtime native, or ", self.suggest(runtimes[0])))
+
+    def suggest(self, runtime: PublishedRuntime) -> Fix:
+        return Fix(f"accept the {self._what} of WebAssembly with ", Options(runtime=runtime.name))
 
 
 class PinChecks:
@@ -67,8 +73,10 @@ class PinChecks:
         """Return those `runtimes`, which are ordered best first, that match the project's pinned versions.
 
         Raises UnmetPin if none does, unless the user accepts the `nearest` versions. If the runtime `is_named` by the
-        user, its version of Python overrides the project's.
+        user, its version of Python overrides the project's and the environment's.
         """
+        if is_named and self._is_activated:
+            self._kernel = None
         conflicts = {runtime.name: list(self._find_conflicts(runtime)) for runtime in runtimes}
         pythons = {runtime.name: list(self._find_other_pythons(runtime)) for runtime in runtimes}
         able = [runtime for runtime in runtimes if not conflicts[runtime.name]]
@@ -81,7 +89,7 @@ class PinChecks:
         elif nearest:
             note(ImportantNote(f"with --nearest-versions, the job runs although {'; '.join(found)}"))
         elif able:
-            raise OtherEnvironment(found[0], best.name)
+            raise OtherEnvironment(found[0], able)
         else:
             raise UnmetPin(
                 found[0], field="dependencies", fix=Fix("use the runtime native, or accept that with ", NEAREST)
@@ -115,7 +123,7 @@ class PinChecks:
         others = [(name, ours) for name, ours in versions if installed.get(name, ours) != ours]
         if listed := some([f"{name} {ours} (not {installed[name]})" for name, ours in others]):
             message = f'unlike your environment "{environment.name}", WebAssembly has {listed}'
-            raise OtherEnvironment(message, runtimes[0].name, "versions", field="dependencies")
+            raise OtherEnvironment(message, runtimes, "versions", field="dependencies")
 
     def _list_versions(self, runtime: PublishedRuntime) -> dict[str, str]:
         versions = {name: runtime.packages[name] for name in sorted(self._imported & runtime.packages.keys())}

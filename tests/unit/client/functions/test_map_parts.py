@@ -63,7 +63,7 @@ def test_only_a_map_that_was_awaited_and_then_left_is_found_again(tmp_path) -> N
 
 
 def test_dead_chunks_are_split_down_to_single_calls_in_the_first_lane(monkeypatch) -> None:
-    @quorate.job(here=True)
+    @quorate.job(here=True, nearest_versions=True)  # so that either runtime may run it
     def same(item):
         return item
 
@@ -84,7 +84,7 @@ def test_dead_chunks_are_split_down_to_single_calls_in_the_first_lane(monkeypatc
     assert (elements, was_open) == ([2, 16, 8], [True, False, False])
 
 
-@quorate.job(here=True)
+@quorate.job(here=True, runtime="python-small")
 def length(item):
     return len(item)
 

@@ -41,7 +41,9 @@ def record_of(draft, kind, text):
     return RunRecord(draft.origin, [Element(0, "success", 0, b"", record=f"{kind}\0{text}\0".encode())])
 
 
-def test_the_activated_python_prefers_native_and_webassembly_needs_to_be_named():
+@pytest.mark.parametrize("project", [{}, {"pyproject.toml": '[project]\nname = "quorate"'}])
+def test_the_activated_python_prefers_native_and_webassembly_needs_to_be_named(project):
+    write(project)
     lanes = draft_of().lanes
     assert lanes.prefers_native
     with pytest.raises(UnmetPin, match=r"the environment old is for Python 3\.10.*--runtime python"):

@@ -128,8 +128,7 @@ class ReadScript(NamedTuple):
         if importer.has_block or importer.versions.packages_from or importer.versions.python or not importer.folder:
             return None
         if importer.is_running:
-            (caller,) = importer.environments()
-            return PythonRequest(caller.python, caller.name) if caller.python else None
+            return PythonRequest("{}.{}".format(*sys.version_info), "the calling program")
         activated = activated_python()
         return PythonRequest(*activated) if activated else None
 
