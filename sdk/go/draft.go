@@ -5,6 +5,7 @@ import (
 	"errors"
 	"regexp"
 	"slices"
+	"strconv"
 
 	"quorate/fault"
 	"quorate/internal/crypto"
@@ -91,7 +92,7 @@ func (d Draft) with(field string) Draft {
 	case d.core.Call == nil && field == "deposit":
 		why = "only a call of a contract has one"
 	case d.core.Program.Kind == "function":
-		if field == "environment" || field == "data" {
+		if field == "environment" || field == "data" || field == "seed" {
 			why = "given to a function"
 		}
 	case d.core.Program.Profile == "pure" && slices.Contains([]string{"files", "environment", "arguments", "data"}, field):
@@ -145,6 +146,13 @@ func (d Draft) Environment(entries ...string) Draft {
 func (d Draft) Arguments(words ...string) Draft {
 	d.arguments = words
 	return d.with("arguments")
+}
+
+// Seed makes the program draw the same random numbers in every job, so they are not fit for keys. Without it, each job
+// gets a fresh seed, which is as private as the input.
+func (d Draft) Seed(number int64) Draft {
+	d.workspace.Seed = strconv.AppendInt(nil, number, 10)
+	return d.with("seed")
 }
 
 // Quorum is the proof in which so many providers vote. With the threshold 0, the network says how many must agree.
@@ -272,7 +280,12 @@ func (d Draft) build(nowMs int64, genesis *values.Genesis) (values.JobCore, []by
 	if d.getsStarterFuel() {
 		core.Limits.Fuel += starterFuel
 	}
-	if len(d.workspace.Files)+len(d.workspace.Environment)+len(d.arguments)+len(core.Data) > 0 {
+	if !slices.Contains(core.Program.Given, "random") {
+		d.workspace.Seed = nil
+	} else if d.workspace.Seed == nil {
+		d.workspace.Seed = crypto.Random()
+	}
+	if len(d.workspace.Files)+len(d.workspace.Environment)+len(d.workspace.Seed)+len(d.arguments)+len(core.Data) > 0 {
 		d.workspace.Name, core.InputMedia = cmp.Or(d.workspace.Name, "program"), runInput
 		input = values.Encode(checked(values.RunInput{Workspace: d.workspace, Arguments: d.arguments, Inputs: d.inputs}))
 	} else if core.Elements > 1 {

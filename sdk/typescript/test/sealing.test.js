@@ -51,6 +51,17 @@ test("a sealed job stays off Ray unless that is allowed", () => {
   );
 });
 
+test("each job that may draw random numbers has a fresh seed, unless one is named", () => {
+  const seedOf = (draft) => decode("run_input", draft.build({}, 0n, GENESIS).input).workspace.seed;
+  for (const draft of [job(readFileSync(`${ROOT}/examples/services/ring/ring.wasm`)), python("pass")]) {
+    assert.equal(seedOf(draft).length, 32);
+    assert.notDeepEqual(seedOf(draft), seedOf(draft));
+    assert.deepEqual(seedOf(draft.seed(0)), seedOf(draft.seed(0)));
+    assert.notDeepEqual(seedOf(draft.seed(0)), seedOf(draft.seed(1)));
+  }
+  assert.equal(job(PROGRAM).build({}, 0n, GENESIS).core.input_media, "");
+});
+
 test("our BLAKE3 equals noble's around the borders of blocks, chunks, lanes and windows", () => {
   assert.ok(hashesQuickly());
   const borders = [1, 64, 128, ...[1, 2, 3, 4, 5, 7, 8, 9, 16, 17, 32, 35].map((chunks) => 1024 * chunks)];

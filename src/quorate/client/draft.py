@@ -202,6 +202,8 @@ class Draft:
         segment: The job's number in a chain of checkpoints, counted from 1, or 0 if it is not part of one.
         copies: With the proof `confirm`, how many operators must give the same result, and otherwise 0. Only a
             batch can run such a draft.
+        seed: For a WASI program whose input has no seed, the number from `Builder.seed`, or `fresh` if each submission
+            draws its own.
     """
 
     program: Program
@@ -254,6 +256,7 @@ class Draft:
     scratch_bytes: int = field(default=0, repr=False)
     segment: int = field(default=0, repr=False)
     copies: int = field(default=0, repr=False)
+    seed: int | Literal["fresh"] | None = field(default=None, repr=False)
 
     def __post_init__(self) -> None:
         self.require_protections()
@@ -413,6 +416,8 @@ class Draft:
             del rest["local_files"]
         if not self.copies:  # and without this one
             del rest["copies"]
+        if not isinstance(self.seed, int):  # a repeated submission finds the job, with the seed that it has drawn
+            del rest["seed"]
         del rest["needs_fit"]  # a draft is the same job before and after `Client.fit`
         del rest["votes_on_files"]  # they lack this field too, and the input has the patterns
         del rest["named_choices"]  # `as_named` has put them into `choices`

@@ -69,6 +69,22 @@ def test_only_a_named_seed_or_a_repeated_key_gives_the_same_numbers(typed, progr
     assert (len(set(printed[:4])), printed[4:]) == (4, printed[2:4])
 
 
+def test_each_job_from_the_builder_has_its_own_seed_unless_it_is_named_or_repeated(typed):
+    def build():
+        return quorate.Job.builder().wasm(Path("dice.wat")).private_input(b"").with_ownership_proof()
+
+    draft, named = build().build(), build().seed(1).build()
+    with quorate.connect() as compute:
+        jobs = compute.submit_many([draft, draft, named, named, build().seed(2).build()])
+        drawn = [compute.wait(job).decrypt() for job in jobs]
+        assert (len(set(drawn)), drawn[2]) == (4, drawn[3])
+        job = compute.submit(draft, key="built")
+        earlier = build().without_seed().build()  # as earlier releases built it
+        assert compute.submit(build().build(), key="built") == compute.submit(earlier, key="built") == job
+        with pytest.raises(quorate.errors.IdempotencyConflict):
+            compute.submit(named, key="built")
+
+
 def test_each_call_of_a_function_draws_other_numbers(typed):
     assert draw() != draw()
     assert draw.options(seed=1)() == draw.options(seed=1, here=True)()

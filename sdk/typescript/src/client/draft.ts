@@ -1,6 +1,7 @@
 /** A draft is a job before it is sealed. It never changes: each method returns a new one. */
 import { hexToBytes } from "@noble/hashes/utils.js";
 import { useOf } from "../crypto/data.js";
+import { random } from "../crypto/digests.js";
 import {
   ContradictoryOptions,
   InvalidField,
@@ -38,6 +39,7 @@ interface Choices {
   data?: v.DataSet[];
   environment?: Record<string, string>;
   arguments?: string[];
+  seed?: Bytes;
   proof?: v.Proof;
   limits?: Partial<v.JobLimits>;
   timeouts?: Partial<Clocks>;
@@ -235,6 +237,11 @@ export class Draft {
     return this.#with("arguments", words);
   }
 
+  /** The same random numbers in every job, so not fit for keys. By default, each job gets a fresh, private seed. */
+  seed(number: Amount): Draft {
+    return this.#with("seed", utf8(`${whole(number, "seed")}`));
+  }
+
   /** So many providers run the job, and `threshold` must agree. 0 means the network's share. */
   replicas(count: number, threshold = 0): Draft {
     return this.#with("proof", proofOf(count, threshold));
@@ -347,7 +354,7 @@ export class Draft {
     if (this.#work.called && !trustsContract && !["timeouts", "budget", "name"].includes(field))
       throw new ContradictoryOptions("given to a call of a contract", { field, fix: "leave it out" });
     const { kind, profile } = this.#work.program;
-    if (kind === "function" && ["environment", "data"].includes(field))
+    if (kind === "function" && ["environment", "data", "seed"].includes(field))
       throw new ContradictoryOptions("given to a function", { field, fix: "leave it out" });
     if (kind === "wasm" && profile === "pure" && ["files", "environment", "arguments", "data"].includes(field)) {
       throw new ContradictoryOptions("a program without imports has none", {
@@ -359,9 +366,10 @@ export class Draft {
   }
 
   #packed(): { input: Bytes; input_media: string } {
-    const [{ script, called }, chosen] = [this.#work, this.#chosen];
+    const [{ program, script, called }, chosen] = [this.#work, this.#chosen];
     const items = chosen.input?.items ?? [called?.input ?? NONE];
-    if (!script && !chosen.files && !chosen.environment && !chosen.arguments && !chosen.data)
+    const seed = program.given.includes("random") ? (chosen.seed ?? random(32)) : undefined;
+    if (!seed && !script && !chosen.files && !chosen.environment && !chosen.arguments && !chosen.data)
       return { input: items.length > 1 ? encode({ type: "array_input", items }) : items[0], input_media: "" };
     const own = Object.entries(chosen.files ?? {}).concat(script ? [[SCRIPT, script]] : []);
     const starter = script && starterFor(inOrder(own), chosen.environment?.TZ, chosen.isTight);
@@ -372,6 +380,7 @@ export class Draft {
       environment,
       files,
       data: chosen.data ?? [],
+      ...(seed && { seed }),
     };
     const input = encode({ type: "run_input", workspace, arguments: chosen.arguments ?? [], inputs: items });
     return { input, input_media: "application/vnd.quorate.run-input+cbor" };

@@ -318,6 +318,25 @@ class Builder:
         self._without |= set(words)
         return self
 
+    def seed(self, number: int) -> Builder:
+        """Make a WASI program draw the same random numbers in every job. By default, each job gets a fresh seed.
+
+        Args:
+            number: The seed. Whoever knows or guesses it can compute the numbers, so they are not fit for keys.
+
+        Raises:
+            InvalidField: The seed is not an integer.
+        """
+        if type(number) is not int:
+            raise InvalidField(f"{number!r:.40} is not a valid seed", field="seed", fix="pass an integer")
+        self._rest["seed"] = number
+        return self
+
+    def without_seed(self) -> Builder:
+        """Add no seed to the input, so that others can rebuild it. For internal use."""
+        self._rest["seed"] = None
+        return self
+
     def dependency(self, module: Source) -> Builder:
         """Add a WebAssembly module from which the program, or another dependency, imports functions.
 
@@ -882,13 +901,19 @@ class Builder:
             name=self._shown_name,
             copies=asked_proof.count_copies(program, rest),
             timeouts=timeouts,
-            **{**_defaults(timeouts), **rest},
+            **{**_defaults(timeouts), **rest, "seed": self._choose_seed(program)},
         )
         # Jobs on secret shares get no extra time to wait for a slot: their members hold slots while they wait for each
         # other, and have no substitutes.
         if self._timeouts.keys().isdisjoint(("transfer_ms", "wait_ms")) and not draft.tier.is_joint:
             draft = draft.with_slot_wait(extends_expiry="expires_in_ms" not in rest)
         return first_packed(draft)
+
+    def _choose_seed(self, program: Program) -> int | Literal["fresh"] | None:
+        if self._program or "random" not in program.given:
+            return None
+        has_seed = self._workspace and self._workspace.seed
+        return self._rest.get("seed", None if has_seed else "fresh")
 
     def _model_vote(self, proof: Proof) -> ModelVote | None:
         if self._model is None or method_of(proof).places == 1:
@@ -919,7 +944,12 @@ class Builder:
             )
         if self._program is None:
             return
-        for name, given in (("entry", self._entry), ("dependency", self._dependencies), ("tier", self._tier != "none")):
+        for name, given in (
+            ("entry", self._entry),
+            ("dependency", self._dependencies),
+            ("tier", self._tier != "none"),
+            ("seed", self._rest.get("seed") is not None),
+        ):
             if given:
                 raise ContradictoryOptions(
                     f"only a WebAssembly module can have the setting {name}", field=name, fix="omit this setting"

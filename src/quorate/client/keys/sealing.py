@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import msgspec
 
 from quorate.client.draft import Draft
-from quorate.client.keys.sealed_arguments import with_sealed_arguments
+from quorate.client.keys.sealed_arguments import with_sealed_arguments, with_seed
 from quorate.crypto.digests import KEY_BYTES
 from quorate.crypto.signing import RandomBytes
 from quorate.crypto.vault import Vault
@@ -65,7 +65,7 @@ def seal(
     if draft.local_files:
         message = f"{draft.local_files[0].path} is too large to be sealed with the job, and is in no data set yet"
         raise InvalidField(message, field="files", fix="submit the draft with a client, which sends such files first")
-    draft = with_sealed_arguments(draft)
+    draft = with_seed(with_sealed_arguments(draft), draw)
     nonce = draw(KEY_BYTES)
     vault = vault or Vault.generate(draw)
     blobs = tuple(module.blob for module in modules)

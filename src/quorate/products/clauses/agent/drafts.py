@@ -46,7 +46,7 @@ def run_builder(step: Step, program: bytes, inputs: Mapping[str, bytes], wheels:
     elif step.kind == "function":
         builder.function_named(step.program.removeprefix("fn:"))
     else:
-        builder.wasm(program)
+        builder.wasm(program).without_seed()  # an audit rebuilds the input from the clause
     if step.kind != "module" or files or _is_command(program):
         builder.workspace(step_workspace(step.program.removeprefix("fn:"), files))
     if step.private:
