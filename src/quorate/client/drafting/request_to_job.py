@@ -320,9 +320,8 @@ def _describe_tree(
     request: RunRequest, runnable: Runnable, files: Sequence[RunFile], data: GivenData, sieve: Sieve
 ) -> InputTree | None:
     """Return the tree of the inputs, or None for a job whose result has only the content of its files."""
-    is_call = any(step.kind == "function" for step in runnable.steps)
     has_folder = runnable.steps or request.container or runnable.takes_seed
-    if is_call or request.is_project or request.is_uploaded or not (has_folder and request.has_tree):
+    if request.is_project or request.is_uploaded or not (has_folder and request.has_tree):
         return None
     sources = {step.path: step.source for step in runnable.steps if step.source} | dict(request.sources)
     tree = describe_input_tree(files, data.paths, sources, sieve)

@@ -307,7 +307,7 @@ class FunctionCalls(Generic[R]):
         error = FunctionFailed(f"one job of the map has no result: {cause.message}", field=self._name, fix=fix)
         error.__cause__ = cause
         error.calls = self
-        return FunctionEnd(None, error, "", "", {})
+        return FunctionEnd(None, error, "", "", {}, {})
 
     def _store_results(self, runs: dict[int, CallRun], record: RunRecord, facts: JobFacts) -> None:
         for line in record.notes(in_python=True):
@@ -346,7 +346,7 @@ class FunctionCalls(Generic[R]):
         return None
 
     def _save_all(self) -> None:
-        made = {place: end.files for place, end in self._ends.items() if end.files and end.error is None}
+        made = {place: end.entries for place, end in self._ends.items() if end.entries and end.error is None}
         out = None if self._options.out is None else Path(self._options.out)
         is_local = not (self.jobs or self._batch)
         if cause := save_call_files(self._name, made, self._unsaved, out, is_local=is_local):

@@ -62,7 +62,10 @@ def _chosen_options(options: FunctionOptions) -> dict[str, str]:
 
 
 def _without_own_code(workspace: Workspace) -> Workspace:
-    """Remove Quorate's own code, but keep its settings, because seed, time zone and directories affect results."""
+    """Remove Quorate's own code, but keep its settings, because seed, time zone and directories affect results.
+
+    The tree goes too, because stored names lack it.
+    """
     files = []
     for file in workspace.files:
         if file.path == STARTER:
@@ -74,7 +77,7 @@ def _without_own_code(workspace: Workspace) -> Workspace:
             files.append(RunFile(SETTINGS_FILE, encode(unseeded)))
         elif not file.path.startswith(GUEST_PACKAGE):
             files.append(file)
-    return msgspec.structs.replace(workspace, files=tuple(files))
+    return msgspec.structs.replace(workspace, files=tuple(files), tree=None)
 
 
 def _digest(*values: object) -> str:

@@ -6,13 +6,16 @@ import builtins
 import re
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from functools import cache
 from typing import Any, NamedTuple
 
 from quorate.client.formatting.run_endings import SIGNALS
 from quorate.client.results.array_elements import Element
+from quorate.client.results.run_entries import list_entries
+from quorate.client.results.tree_entries import Entry
 from quorate.client.user_text.terminal_escapes import CONTROLS
-from quorate.errors import JobFailed, QuorateError
+from quorate.errors import JobFailed, MalformedBytes, QuorateError
 from quorate.guest.calling import RAISED, RETURNED
 from quorate.guest.values import UnknownClass, unpack
 from quorate.scripts.languages.python.unsupported_calls import advice_for
@@ -52,13 +55,17 @@ class FunctionFailed(JobFailed):
 
 
 class FunctionEnd(NamedTuple):
-    """The outcome of a call: its value or error, its standard output and standard error, and its files."""
+    """The outcome of a call: its value or error, its standard output and standard error, and its files.
+
+    `entries` is what a successful call has left to save: those files, and its directories, links and deletions.
+    """
 
     value: Any
     error: FunctionFailed | None
     printed: str  # standard output
     logged: str  # standard error
     files: dict[str, bytes]
+    entries: dict[str, Entry]
 
 
 def end_of_call(
@@ -71,9 +78,10 @@ def end_of_call(
 ) -> FunctionEnd:
     files, logged = dict(element.files), _sanitize(log.decode(errors="replace"))
     returned, raised = files.pop(RETURNED, None), files.pop(RAISED, None)
-    value, error = None, None
+    value, error, entries = None, None, {}
     try:
         if element.ok and returned is not None:
+            entries = list_entries(replace(element, files=files), with_deleted=True)
             value = unpack(returned, class_named)
         elif raised:
             error = _rebuild_error(name, unpack(raised), class_named, is_native)
@@ -95,13 +103,13 @@ def end_of_call(
         what = f"the function's result has the class {str(cause).lstrip(':').replace(':', '.')[:80]!a}"
         fix = "define or import that class at the top of the function's file"
         error = FunctionFailed(f"{what}, which your module does not know", field=name, fix=fix)
-    except ValueError as cause:
+    except (ValueError, MalformedBytes) as cause:
         error = FunctionFailed(
             f"the function's result cannot be decoded: {cause}",
             field=name,
             fix="check the receipt to see which providers agreed on it",
         )
-    return FunctionEnd(value, error, _sanitize(element.written.decode(errors="replace")), logged, files)
+    return FunctionEnd(value, error, _sanitize(element.written.decode(errors="replace")), logged, files, entries)
 
 
 def _rebuild_error(name: str, report: object, class_named: ClassFinder, is_native: bool) -> FunctionFailed:
