@@ -63,7 +63,7 @@ def _leave_sooner(results: list[tuple[str, bytes]]) -> None:
     lookups.EVENTS.clear()  # or the record would say that the function has listed these folders
     names = os.listdir(home)
     is_plain = home != "/" and not folder.linked and not {*names} & {*os.listdir("/"), *folder.RESERVED}
-    tops = filter(lambda top: sys.modules[os.name].access(top, os.F_OK), folder.tops)
+    tops = sorted(filter(lambda top: sys.modules[os.name].access(top, os.F_OK), folder.tops))
     is_plain = is_plain and all(path.startswith(f"{home}/") for top in tops for path in folder.below(top))
     lookups.EVENTS.update(events)
 
@@ -71,6 +71,8 @@ def _leave_sooner(results: list[tuple[str, bytes]]) -> None:
         is_untouched = is_plain and vars(sys)["_is_untouched"]() and (not names or os.path.isdir(home))
         for name in os.listdir(home) if is_untouched and names else ():
             os.rename(f"{home}/{name}", f"/{name}")
+        for number, top in enumerate(tops if is_untouched else ()):  # or they would return as empty directories
+            os.rename(top, f"/tmp/.top-{number}")
         left: list[str] = [] if is_untouched else leave()
         for path, content in results:
             os.write(os.open(f"/{path}", os.O_WRONLY | os.O_CREAT | os.O_TRUNC), content)  # the host takes all at once

@@ -33,6 +33,10 @@ def build(name):
     os.symlink(os.path.abspath("tools/data"), f"{name}.link")
     return os.path.isdir("tools/empty"), os.readlink("tools/link"), os.access("tools/data", os.X_OK)
 
+@quorate.job(here=True, dirs=["inbox"])
+def read(name):
+    return open(f"inbox/{name}").read()
+
 @quorate.job(here=True)
 def escape(name):
     with open(name, "w") as file:
@@ -84,6 +88,14 @@ def test_native_calls_get_and_leave_executable_bits(program, way):
     assert WAYS[way](program["build"], "xy") == [(True, "data", False)] * 2
     assert [os.access(path, os.X_OK) for path in ("x", "y", "tools/old")] == [True, True, False]
     assert (os.readlink("x.link"), sorted(os.listdir("tools"))) == ("tools/data", ["data", "empty", "link", "old"])
+
+
+@pytest.mark.parametrize("runtime", ["python-small", "native"])
+def test_the_calls_of_a_chunk_that_only_read_change_nothing(program, runtime, monkeypatch):
+    monkeypatch.setenv("HOME", "/home/reader")  # the job makes this directory
+    before = {*Path().rglob("*")}
+    assert WAYS["chunks"](program["read"].options(runtime=runtime), "abc") == ["first", "second", "third"]
+    assert {*Path().rglob("*")} == before
 
 
 def test_with_another_directory_for_the_results_the_inputs_stay(program):
