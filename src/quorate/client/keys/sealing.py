@@ -65,7 +65,8 @@ def seal(
     if draft.local_files:
         message = f"{draft.local_files[0].path} is too large to be sealed with the job, and is in no data set yet"
         raise InvalidField(message, field="files", fix="submit the draft with a client, which sends such files first")
-    draft = with_seed(with_sealed_arguments(draft), draw)
+    draft = with_sealed_arguments(draft)
+    draft = with_seed(draft, draw)
     nonce = draw(KEY_BYTES)
     vault = vault or Vault.generate(draw)
     blobs = tuple(module.blob for module in modules)
