@@ -89,19 +89,19 @@ def project_folders(folder: Path) -> list[Path]:
     project."""
     folders = list(folders_above(folder))
     for place, each in enumerate(folders):
-        if _is_own_checkout(each):
+        if is_own_checkout(each):
             return folders[: place + any(is_users_project_file(each / name) for name in _NOT_IN_OWN_CHECKOUT)]
     return folders
 
 
 def is_users_project_file(path: Path) -> bool:
     """Return whether the file exists, and is not the unchanged .python-version of a Quorate checkout."""
-    if os.path.isfile(path) and path.name == ".python-version" and _is_own_checkout(path.parent):
+    if os.path.isfile(path) and path.name == ".python-version" and is_own_checkout(path.parent):
         return path.read_bytes().strip() != OWN_PYTHON
     return os.path.isfile(path)
 
 
-def _is_own_checkout(folder: Path) -> bool:
+def is_own_checkout(folder: Path) -> bool:
     with suppress(OSError), (folder / "pyproject.toml").open("rb") as file:
         return bool(re.search(rb'(?m)^name *= *"%s"' % OWN_NAME.encode(), file.read(4096)))
     return False
@@ -132,7 +132,7 @@ def _find_projects(folder: Path) -> Iterator[Project]:
     for each in project_folders(folder):
         project = Project(each)
         lists = (each / inner / "requirements.txt" for inner in ("", *BINDER_FOLDERS))
-        pyproject = None if _is_own_checkout(each) else each / "pyproject.toml"
+        pyproject = None if is_own_checkout(each) else each / "pyproject.toml"
         paths = [pyproject, next(filter(os.path.isfile, lists), None), each / "Pipfile"]
         for path in paths:
             if path and os.path.isfile(path):

@@ -26,6 +26,7 @@ from quorate.environments.projects.activated_environment import (
 )
 from quorate.environments.projects.known_packages import HEADLESS, WELL_KNOWN
 from quorate.environments.projects.lock_files import LockEntry
+from quorate.environments.projects.project import is_own_checkout
 from quorate.environments.projects.public_packages import read_public_words
 from quorate.environments.projects.python_requests import PythonRequest
 from quorate.environments.wheels.catalog import PAGES_AT_ONCE, Catalog
@@ -78,6 +79,8 @@ def find_environment(needs: JobNeeds) -> ActivatedEnvironment | None:
     if is_function or is_closed or not needs.folder or options.as_of or options.packages_from or options.for_service:
         return None
     environment = find_activated_environment()
+    if environment and is_own_checkout(environment.prefix.parent) and not options.takes_environment:
+        return None  # it has 900 MB of tools for development; the job still gets its Python and the imported versions
     if environment is None or needs.locked:
         return environment
     if options.python == PYTHON_2_VERSION or (needs_python(needs) and not environment.imports.python.startswith("3.")):

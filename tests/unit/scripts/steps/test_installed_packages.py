@@ -100,6 +100,12 @@ def only_note(locked):
     return note
 
 
+def test_of_the_environment_in_quorates_checkout_a_job_gets_only_what_it_imports(venv):
+    venv.add_public("skua", "3")
+    (venv.prefix.parent / "pyproject.toml").write_text('[project]\nname = "quorate"')
+    assert lock().versions == {"gull": "1"}
+
+
 def test_all_public_packages_come_in_their_versions_and_quorate_stays_out(venv, monkeypatch):
     venv.add_public("skua", "3")
     venv.add_public("quorate", "0.5")
