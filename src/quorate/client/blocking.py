@@ -131,6 +131,7 @@ class Quorate(BlockingNamespaces[Client]):
     wait_settled = blocking(Client.wait_settled)
     wait_all = blocking(Client.wait_all)
     poll = blocking(Client.poll)
+    unfinished = blocking(Client.unfinished)
     report_outvoted = blocking(Client.report_outvoted)
     result = blocking(Client.result)
     logs = blocking(Client.logs)

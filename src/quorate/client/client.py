@@ -71,6 +71,8 @@ from quorate.client.results.result import (
     read_output,
     read_unchecked,
 )
+from quorate.client.results.run_entries import is_stopped
+from quorate.client.results.unchecked import Unchecked
 from quorate.client.submission.budget_fit import affordable, may_shrink
 from quorate.client.submission.network_runtimes import NetworkRuntimes
 from quorate.client.submission.preemption import is_stoppable, resumed, run_legs
@@ -97,6 +99,7 @@ from quorate.model.market.friends import FriendOrder, FriendView, Repayment
 from quorate.model.market.score_feed import NEWEST, ScoreFeed
 from quorate.model.outcome import Outcome, Receipt
 from quorate.model.payments.money import AccountView, Move
+from quorate.model.program import CONTAINER_KINDS, NATIVE
 from quorate.model.responses.admission_views import (
     USUAL_MINUTES,
     InvitationOrder,
@@ -121,6 +124,7 @@ from quorate.model.responses.views import (
 )
 from quorate.model.runs.output import ArrayOutcome, Output
 from quorate.model.runs.tensors import TENSORS
+from quorate.model.runs.trap import RunStatus
 from quorate.model.runs.workspace import RunInput
 from quorate.model.serialization.codec import decode
 from quorate.model.submission import Await
@@ -760,6 +764,23 @@ class Client(ProductNamespaces):
             raise error_without_result(view)
         return await self._result(view, ())
 
+    async def unfinished(self, job: str) -> Unchecked | None:
+        """Return what a native script or a container had written when its job ended with RunTimeout.
+
+        It comes from one provider, and may be false. The result is None if no provider has delivered anything.
+
+        Args:
+            job: The id of the job in hexadecimal, or a unique prefix of it.
+        """
+        from quorate.client.results.split_votes import read_timed_out
+
+        view = await self.status(job)
+        if view.error != errors.RunTimeout.__name__ or view.kind not in (NATIVE, *CONTAINER_KINDS):
+            return None
+        with contextlib.suppress(errors.UserError, errors.JobError, errors.PeerError):  # its own error matters more
+            return await read_timed_out(await self.receipt(view.job), await self._keys(view), self.api.get)
+        return None
+
     async def _result(self, view: JobView, ready: Sequence[Ready]) -> Result:
         found = await self._spot.checked(view, await self._opened(view, ready))
         if type(found) is Result:  # A subclass, as for a model or a job on shares, has only one run.
@@ -807,8 +828,9 @@ class Client(ProductNamespaces):
                     result.check_line = view.vote_line
                 return result
             whole = make_result(found, output, keys, self.api)
-            if output.vote_on:
-                whole.unchecked = await read_unchecked(found, keys, fetch, output)
+            is_unfinished = output.status == RunStatus.OUT_OF_FUEL and is_stopped(whole.elements()[0])
+            if output.vote_on or is_unfinished:
+                whole.unchecked = await read_unchecked(found, keys, fetch, output.vote_on, is_unfinished=is_unfinished)
             return whole
         except errors.WorldError:
             raise
@@ -848,7 +870,7 @@ class Client(ProductNamespaces):
         """
         view = await self.status(job)
         # The voted output decides, so that a node cannot make the client skip the check of an ordinary log.
-        if view.votes_on_files and (unchecked := (await self._opened(view, ())).unchecked):
+        if view.has_unchecked_log and (unchecked := (await self._opened(view, ())).unchecked):
             return (unchecked.log,)
         found = await self.api.ask(endpoints.result, JobName(view.job))
         keys = await self._keys(view)

@@ -74,8 +74,8 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
     """The WebAssembly engine version that the job requests. A module that needs a newer version is refused even if this
     machine has that version, so that all members agree."""
     returns_files_at_limit: bool = False
-    """Whether a run that uses up its fuel returns the files that it has written. A sandbox then ends in the same way at
-    its time limit. Members stop at different points, so this is only for a run that nobody compares with another."""
+    """Whether a run that uses up its fuel returns the files that it has written. A sandbox then does so at its time
+    limit too. Members stop a sandbox at different points, so no vote may cover what it returns."""
 
     def __post_init__(self) -> None:
         bounds = {
@@ -296,7 +296,7 @@ class Execution(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DividedExecution(Execution, frozen=True, kw_only=True):
-    """A run of which only named files are voted on. Its `files` are those, and its `output` and `log` are empty.
+    """A run of which only some `files` are voted on. Its `output` and `log` are empty.
     `unmatched` has the patterns for which a run that would have succeeded has left no file, or one that a result
     cannot contain."""
 

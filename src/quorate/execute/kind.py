@@ -56,8 +56,6 @@ class Guest(NamedTuple):
     bills_crashes_by_use: bool = False
     is_single_run: bool = False
     """Whether the job's proof method compares the result with that of no other run."""
-    is_own: bool = False
-    """Whether the requester's own machine runs the job, in place of providers."""
 
     @property
     def run_input(self) -> RunInput:
@@ -164,6 +162,13 @@ class ProgramKind:
                 fix=Fix("omit ", Options("vote_on")),
             )
 
+    def has_unchecked_ending(self, core: JobCore) -> bool:
+        """Return whether a member can deliver, outside the vote, what a run has left when it is stopped at a limit.
+
+        With a privacy option, an unfinished run is not paid by its use, and the size of its files is a secret.
+        """
+        return self.allows_named_votes and not (core.is_array or core.segment or core.privacy)
+
     def require_segment_support(self, core: JobCore) -> None:
         """Raise ContradictoryOptions if the job is a segment of a chain, but its run could not pass on its files."""
         if not core.segment:
@@ -261,7 +266,8 @@ class ProgramKind:
         self.require_vote_scope(core)  # do not rely on the requester's node to have checked
         self.require_segment_support(core)
         program, *dependencies = guest.modules
-        keeps_unfinished = guest.workspace.tree and guest.is_own
+        # A sandbox is stopped by the clock, and WebAssembly at the same instruction everywhere.
+        keeps_files = guest.workspace.tree is not None and (self.has_unchecked_ending(core) or self.is_module)
         task = Task(
             id=key,
             module=program.code,
@@ -282,7 +288,7 @@ class ProgramKind:
                 allows_large=self.allows_large(core.program),
                 bills_crashes_by_use=guest.bills_crashes_by_use,
                 engine=SECOND_ENGINE if core.program.needs_second_engine else FIRST_ENGINE,
-                returns_files_at_limit=guest.is_single_run and bool(core.segment or keeps_unfinished),
+                returns_files_at_limit=guest.is_single_run if core.segment else keeps_files,
             ),
             dependencies=tuple(dependencies),
             workspace=guest.workspace,

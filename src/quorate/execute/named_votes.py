@@ -1,7 +1,7 @@
 """Divides the outcome of a run into the part that members vote on, and the unchecked rest (docs/spec/named-votes.md).
 
 Nothing in the rest may influence the voted part. The sandbox has chosen the large files by the sizes of all files, so
-that choice is made again here, among the voted files alone.
+that choice is made again here, among the voted files alone. Of a run that was stopped at a limit, all is in the rest.
 """
 
 from __future__ import annotations
@@ -14,8 +14,11 @@ from typing import Any
 import msgspec
 
 from quorate.execute.engine import DividedExecution, Execution
+from quorate.execute.kinds import kind_of
+from quorate.execute.trees.result_trees import ResultTree, read_result_tree
 from quorate.files.job_paths import name_of
 from quorate.guest.starter import RECORD
+from quorate.model.job import JobCore
 from quorate.model.job_parts.dataset import DataFile
 from quorate.model.runs.large_files import (
     INLINE_TOTAL_BYTES_MAX,
@@ -25,12 +28,39 @@ from quorate.model.runs.large_files import (
     select_large_paths,
 )
 from quorate.model.runs.output import UncheckedOutput
-from quorate.model.runs.trap import RunStatus
+from quorate.model.runs.trap import LATE, RunStatus
 from quorate.model.runs.vote_patterns import VotePatterns
-from quorate.model.runs.workspace import RunFile, files_bytes
+from quorate.model.runs.workspace import RunFile, Workspace, files_bytes
 from quorate.model.serialization.codec import decode, encode
 
 _Content = bytes | LargeFile
+
+
+def is_stopped_sandbox(execution: Execution, core: JobCore, workspace: Workspace) -> bool:
+    """Return whether the run has ended at a limit with files that differ between members."""
+    is_at_limit = execution.status in (RunStatus.OUT_OF_FUEL, *LATE)
+    return is_at_limit and workspace.tree is not None and kind_of(core.program).has_unchecked_ending(core)
+
+
+def complete_stopped(execution: Execution, vote_on: tuple[str, ...], folder: str, *, is_bought: bool) -> Execution:
+    """Return the result of a stopped sandbox. The function blocks, and raises OSError.
+
+    A provider keeps its status, and delivers all that the run has left outside the vote. A run that is not bought has
+    no vote, so its files stay in its result, which needs a status that is no failure.
+    """
+    if not is_bought:
+        record = next((file.content for file in execution.files if file.path == RECORD), b"")
+        has_files = read_result_tree(record).is_unfinished
+        return msgspec.structs.replace(execution, status=RunStatus.OUT_OF_FUEL) if has_files else execution
+    contents = _list_contents(execution.files, has_large_files=bool(folder))
+    mark = RunFile(RECORD, ResultTree(is_unchecked=True).encode_entry())
+    voted = msgspec.structs.replace(execution, output=b"", log=b"", files=(mark,))
+    return DividedExecution(
+        **msgspec.structs.asdict(voted),
+        vote_on=vote_on,
+        unmatched=(),
+        unchecked=_pack_unchecked(execution, contents, INLINE_TOTAL_BYTES_MAX - len(execution.output), folder),
+    )
 
 
 def divide_execution(execution: Execution, vote_on: tuple[str, ...], folder: str) -> DividedExecution:

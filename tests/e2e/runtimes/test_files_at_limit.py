@@ -1,4 +1,4 @@
-"""A segment that only one machine runs returns its files at its limit. Under a vote, and in other jobs, none do."""
+"""A segment that only one machine runs returns its files at its limit. Under a vote, none does."""
 
 from __future__ import annotations
 
@@ -93,8 +93,7 @@ def test_a_native_script_returns_its_files_at_the_time_limit() -> None:
 
 def test_a_module_returns_its_files_when_its_fuel_runs_out() -> None:
     draft = script(WRITE + "while True:\n    pass", "python-small", fuel=3 * 10**9)
-    assert run(as_segment(draft)) == ("out_of_fuel", {"state": b"7"})
-    assert run(draft) == ("out_of_fuel", {})
+    assert run(as_segment(draft)) == run(draft) == ("out_of_fuel", {"state": b"7"})
 
 
 def test_a_module_with_only_a_time_limit_returns_its_files() -> None:

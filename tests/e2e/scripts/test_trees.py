@@ -176,3 +176,41 @@ def test_a_local_run_at_its_limit_keeps_its_checkpoint_apart(typed, limit, wait,
     write({"job.py": f"with open('state', 'w') as file: file.write('new')\nwhile True: {wait}", "state": "old"})
     assert typed(f"run --here {limit} job.py", is_refused=True).code == exit_code(error(""))
     assert [path.read_text() for path in (Path("state"), *Path().glob("unfinished-*/state"))] == ["old", "new"]
+
+
+CHECKPOINT = "--container ../tool.tar --repeatable -- sh -c 'cat /proc/uptime > state; echo epoch; %s'"
+
+
+@pytest.mark.parametrize(
+    ("options", "wait", "error"),
+    [
+        ("--run-seconds 2", "sleep 60", RunTimeout),
+        ("--run-seconds 2 --public --proof trust", "sleep 60", RunTimeout),
+        ("--fuel 3e8", "while :; do :; done", JobFailed),
+        ("--fuel 3e8 --vote-on state", "while :; do :; done", JobFailed),
+    ],
+)
+def test_a_sandbox_at_its_limit_returns_the_files_of_one_provider(typed, network, options, wait, error):
+    write({"state": "old"})
+    done = typed(f"run {options} {CHECKPOINT % wait}", is_refused=True)
+    (folder,) = Path().glob("unfinished-*")
+    assert (done.code, done.out, Path("state").read_text()) == (exit_code(error("")), "", "old")
+    assert f"one provider's, and unchecked, in {folder}/" in " ".join(done.err.split())
+    assert (folder / "stdout.txt").read_text() == "epoch\n"
+    assert (folder / "files/state").read_text() != "old"
+    typed("result --out ../again", is_refused=True)
+    assert describe(f"../again/{folder}") == describe(folder)
+    view = network.client().status(folder.name.removeprefix("unfinished-"))
+    assert (view.round, view.agreed) == (1, 3 if error is JobFailed else 0)  # a timeout is still no vote
+
+
+def test_each_run_at_its_time_limit_returns_its_files(typed):
+    typed(f"run --run-seconds 2 --each in/tool {CHECKPOINT % 'sleep 60; : {}'}", is_refused=True)
+    assert len([*Path("unchecked-elements").rglob("unfinished-*/files/state")]) == 1
+
+
+def test_providers_agree_on_the_files_of_a_module_without_fuel(typed):
+    write({"job.py": "with open('state', 'w') as file: file.write('new')\nwhile True: pass"})
+    done = typed("run --runtime python-small --fuel 2e9 job.py", is_refused=True)
+    assert "unchecked" not in done.err
+    assert [path.read_text() for path in Path().glob("unfinished-*/state")] == ["new"]

@@ -115,4 +115,6 @@ def test_a_spot_check_compares_the_tree_but_not_the_files_of_its_own_unfinished_
     program = published()[0].program
     assert difference_of(program, run("success", {}, deleted=("sent.csv",)), run("success", {}))
     assert difference_of(program, run("success", {"a": b"lie"}, is_unfinished=True), run("success", {"a": b""}))
-    assert not difference_of(program, run("out_of_fuel", {}), run("out_of_fuel", {"a": b""}, is_unfinished=True))
+    known = run("out_of_fuel", {"a": b""}, is_unfinished=True)
+    assert not difference_of(program, run("out_of_fuel", {}, is_unchecked=True), known)
+    assert difference_of(program, run("out_of_fuel", {"a": b"lie"}, is_unfinished=True), known)

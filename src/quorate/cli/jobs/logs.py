@@ -75,10 +75,10 @@ def logs(
             return _print_log_so_far(view, seen, output)
         logs = await client.element_logs(view.job)
         warn_if_refuted(view)
-        if view.votes_on_files and not output.json:
+        if view.has_unchecked_log and not output.json:
             render.note_field("log", UNCHECKED)
         if output.json:
-            marks = {"unchecked": True} if view.votes_on_files else {}
+            marks = {"unchecked": True} if view.has_unchecked_log else {}
             render.say_json({"job": view.job, **_logs(logs), **marks, **build_refutation_field(view.refuted_by)})
         elif not any(logs):
             render.note("the program wrote nothing to standard error")

@@ -35,7 +35,7 @@ from quorate.client.results.large_files import FileContent, LargeContent, NodeSo
 from quorate.client.results.remarks import describe_job_remarks, list_cures
 from quorate.client.results.result_files import SavedFile, describe_unreplaced, save_files
 from quorate.client.results.run_entries import list_entries
-from quorate.client.results.unchecked_saving import SavedUnchecked, keep_unchecked
+from quorate.client.results.unchecked_saving import SavedUnchecked, keep_timed_out, keep_unchecked
 from quorate.client.user_text.user_warnings import build_refutation_field
 from quorate.model.contracts.contract_call import CALL_OUTCOME
 from quorate.model.job_parts.media_types import NPY, WAV
@@ -123,10 +123,18 @@ def require_no_terminal(media_type: str) -> None:
         )
 
 
-async def _fetch_result(client: Client, view: JobView) -> Result:
+async def save_timed_out(client: Client, job: str, where: Destination, error: errors.RunTimeout) -> None:
+    """Save what the job had written at its time limit, and say so in its `error`."""
+    if where.saves_files:
+        keep_timed_out(error, await client.unfinished(job), where.folder, "", job)
+
+
+async def _fetch_result(client: Client, view: JobView, where: Destination) -> Result:
     try:
         return await client.result(view.job)
     except errors.JobError as error:
+        if isinstance(error, errors.RunTimeout):
+            await save_timed_out(client, view.job, where, error)
         if view.detail.endswith(RunStatus.NATIVE_STACK_OVERFLOW):
             raise with_price(out_of_stack(), view) from None
         if view.ended and not view.has_result:
@@ -173,7 +181,7 @@ async def write_result(
     If the program failed, its error follows its output. `ran` is true if this command ran the job. `live` may already
     have printed a part of the output.
     """
-    found = await _fetch_result(client, view)
+    found = await _fetch_result(client, view, where)
     if print_value := products.result_printer(found):
         _refuse_out_for_shares(where)
         print_value(found, output)

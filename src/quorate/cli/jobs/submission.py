@@ -14,7 +14,7 @@ from quorate.cli.hooks import Work
 from quorate.cli.jobs.live_log import LiveLog
 from quorate.cli.jobs.progress import ProgressDisplay, ending, follow, transient_display
 from quorate.cli.jobs.quote import fitted_soon, unused_channel
-from quorate.cli.jobs.result_output import Destination, write_result
+from quorate.cli.jobs.result_output import Destination, save_timed_out, write_result
 from quorate.cli.jobs.run_summary import announce, print_held_notes
 from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.options.job_options import JobOptions
@@ -69,7 +69,11 @@ def run_as_job(
             return await handed(client, await followed_legs(client, job, sent, key, output, finished))
         shown = transient_display(sys.stderr)
         log = LiveLog(("stdout", "stderr") if sys.stdout.isatty() else ("stderr",), shown.note)
-        view = await finished(client, job, output, shown, log)
+        try:
+            view = await finished(client, job, output, shown, log)
+        except errors.RunTimeout as error:
+            await save_timed_out(client, job, where, error)
+            raise
         try:
             return await handed(client, view, log)
         except errors.JobFailed as error:
@@ -151,7 +155,7 @@ async def finished(client: Client, job: str, output: OutputOptions, shown: Progr
     its error.
     """
     view = await follow(client, job, shown, log=live if sys.stderr.isatty() and not output.json else None)
-    rest = live.rest_unchecked if view.votes_on_files else live.rest
+    rest = live.rest_unchecked if view.has_unchecked_log else live.rest
     if view.has_result and not output.json and (log := rest("stderr", await client.logs(job))):
         render.note(log.decode(errors="replace").removesuffix("\n"))
     # if an amount is already due, its settlement waits for a ledger window

@@ -181,7 +181,7 @@ class FileResults:
         self.prices_micro[place] = paid_micro
         self.saved += saved
         if element.unchecked:
-            self._keep_unchecked(place, element.unchecked, job)
+            self.keep_unchecked(place, element.unchecked, job)
         self.endings[place] = Ending(replace(element, written=b"", files={}, record=b"", unchecked=None), error, job)
 
     def _record_plan(self, folder: str, files: Mapping[str, Entry], planned: Iterable[SavedFile]) -> None:
@@ -204,10 +204,11 @@ class FileResults:
     def add_note(self, place: int, line: str) -> None:
         self.notes.append(printable(f"for {self._drafts.runs[place].name}: {line}"))
 
-    def _keep_unchecked(self, place: int, unchecked: Unchecked, job: str) -> None:
+    def keep_unchecked(self, place: int, unchecked: Unchecked, job: str) -> None:
         """Save what a run has left unchecked. Each job gets a directory of its own, because nothing is replaced."""
         prefix = f"{UNCHECKED_FOLDER}{self._drafts.runs[place].folder.removeprefix(ELEMENTS_FOLDER)}/"
-        for line in keep_unchecked(unchecked, self._out, prefix, job).list_notes():
+        rest = keep_unchecked(unchecked, self._out, prefix, job)
+        for line in (*([rest.describe()] if unchecked.is_unfinished and rest.saved else []), *rest.list_notes()):
             self.add_note(place, line)
 
 

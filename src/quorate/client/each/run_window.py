@@ -56,6 +56,7 @@ class RunWindow(PartWindow[StartedRuns, OpenedRuns]):
         super().__init__(waiting, progress, pacing.pacer)
         self.running = running
         self.has_parts = len(waiting) + sum(len(started.part.places) for started in running) > 1
+        self._compute = compute
         self._work = work
         self._store = store
         self._pacing = pacing
@@ -168,7 +169,10 @@ class RunWindow(PartWindow[StartedRuns, OpenedRuns]):
             # The odds of a batch allow each run only so many draws, and the array was one of them.
             return self._redraw(started) if self.pacer else again
         if isinstance(error, errors.RunTimeout):  # only this run is affected, so go on
-            self._work.results.endings[started.part.places[0]] = Ending(None, error, started.job)
+            place = started.part.places[0]
+            if unfinished := self._compute.unfinished(started.job):
+                self._work.results.keep_unchecked(place, unfinished, started.job)
+            self._work.results.endings[place] = Ending(None, error, started.job)
             self.ended_calls += 1
             return []
         if isinstance(error, LACKING_FILES):  # other providers would fail too, so the run gets no retry

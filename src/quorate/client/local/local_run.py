@@ -25,6 +25,7 @@ from quorate.client.local.machine_limits import count_slots, find_engine_caps, w
 from quorate.client.local.places import HERE, Place, Watch
 from quorate.client.results.array_elements import Element, element_of
 from quorate.client.results.large_files import NO_SOURCE, ResultFiles, RunFolderSource
+from quorate.client.results.run_entries import is_stopped
 from quorate.client.results.unchecked import open_unchecked
 from quorate.client.wall_clock import now_ms
 from quorate.crypto.digests import KEY_BYTES
@@ -45,7 +46,7 @@ from quorate.execute.containers.task import split_off_image
 from quorate.execute.engine import ENDLESS_MS, DividedExecution, Engine, Execution, Glimpse, Module, RunEnd, Task
 from quorate.execute.kind import Guest, guest_of
 from quorate.execute.kinds import kind_of
-from quorate.execute.named_votes import divide_execution
+from quorate.execute.named_votes import complete_stopped, divide_execution, is_stopped_sandbox
 from quorate.execute.native import host_requirements
 from quorate.execute.native.engine import NativeScripts
 from quorate.execute.native.local_files import require_unchanged
@@ -194,7 +195,7 @@ async def arun_here(
             )
             stack.push(partial(_close_after_error, folder))
         if place.workers and not kind.has_wheels and (execution := await place.workers(task, watch)):
-            return describe_execution(_complete(execution, task, draft), core.run_ms_most)
+            return describe_execution(_complete(execution, task, draft, core), core.run_ms_most)
         if kind.has_wheels and mounts_files and find_array(task) and choose_own_backend().name != MACHINE:
             slots = count_slots(task.limits.cpu_cores, task.limits.memory_bytes)
         engine = _engine(task, slots, stack, note, place)
@@ -210,12 +211,15 @@ async def arun_here(
             noting = asyncio.create_task(_note_compiling(size_bytes, partial(arrays.glimpse, task.id), note))
             stack.callback(noting.cancel)
         execution = await watched(arrays.run(task, core.run_ms_most), lambda: arrays.glimpse(task.id), watch)
-        return describe_execution(_complete(execution, task, draft), core.run_ms_most, folder)
+        return describe_execution(_complete(execution, task, draft, core), core.run_ms_most, folder)
 
 
-def _complete(execution: Execution, task: Task, draft: Draft) -> Execution:
+def _complete(execution: Execution, task: Task, draft: Draft, core: JobCore) -> Execution:
     """Return the result as a member would vote on it, so that a local run shows what the job's patterns select, and a
     segment passes on the same state."""
+    if is_stopped_sandbox(execution, core, task.workspace):
+        is_bought = method_of(core.proof).is_bought
+        return complete_stopped(execution, task.workspace.vote_on, task.result_folder, is_bought=is_bought)
     if task.workspace.vote_on:
         execution = divide_execution(execution, task.workspace.vote_on, task.result_folder)
     if task.workspace.segment:
@@ -266,8 +270,7 @@ def _admit(draft: Draft) -> tuple[JobCore, Guest]:
     kind_of(draft.program).admit(core)
     draft.note_choice()
     guest = guest_of(core, draft.input, tuple(Module(*module) for module in draft.modules.items()), {})
-    method = method_of(core.proof)
-    return core, guest._replace(is_single_run=method.is_single_run, is_own=not method.is_bought)
+    return core, guest._replace(is_single_run=method_of(core.proof).is_single_run)
 
 
 def build_task(draft: Draft) -> Task:
@@ -504,7 +507,7 @@ def describe_execution(
     )
     logs = tuple(end.log for end in ends)
     if isinstance(execution, DividedExecution):
-        unchecked = open_unchecked(execution.unchecked, execution.vote_on)
+        unchecked = open_unchecked(execution.unchecked, execution.vote_on, is_unfinished=is_stopped(elements[0]))
         status = NO_MATCH if execution.unmatched else elements[0].status
         elements = (replace(elements[0], status=status, unchecked=unchecked, unmatched=execution.unmatched),)
         logs = (unchecked.log,)

@@ -56,7 +56,8 @@ class Result:
         refuted_by: The id of the jury's job if a jury had refuted this result when it was fetched, and otherwise empty.
             Fetching a refuted result prints a warning on standard error. Its output can be read, but is wrong.
         unchecked: For a job with `vote_on`, the printed output, the log and the other files, which come from one
-            provider and may be false. It is None for other jobs.
+            provider and may be false. For a native script or a container that has used up its processor time, all
+            that it has left. It is None for other jobs.
     """
 
     operators: tuple[str, ...] = ()
@@ -274,16 +275,20 @@ async def read_log(outcome: Outcome, keys: JobKeys | None, fetch: FetchBlob) -> 
     return decode(await _read_valid_copy(outcome, "log", keys, fetch), Log)
 
 
-async def read_unchecked(outcome: Outcome, keys: JobKeys | None, fetch: FetchBlob, output: Output) -> Unchecked:
+async def read_unchecked(
+    outcome: Outcome, keys: JobKeys | None, fetch: FetchBlob, vote_on: tuple[str, ...], *, is_unfinished: bool
+) -> Unchecked:
     """Return what no vote covers, from the first agreeing member whose copy is well-formed. Its tag proves nothing."""
     open_copy = tier_of_keys(keys).owner.opener(outcome, keys)
     for copy in outcome.delivered:
         try:
             plain, _ = open_copy("log", copy.member, await fetch(Digest(copy.log_digest)))
-            return open_unchecked(decode(plain, UncheckedOutput), output.vote_on, copy.member.hex())
+            return open_unchecked(
+                decode(plain, UncheckedOutput), vote_on, copy.member.hex(), is_unfinished=is_unfinished
+            )
         except (errors.PeerError, errors.UnknownBlob):
             continue  # a liar's copy must not make the voted files unreadable
-    return Unchecked(is_missing=True)
+    return Unchecked(is_missing=True, is_unfinished=is_unfinished)
 
 
 async def read_array(outcome: Outcome, keys: JobKeys | None, fetch: FetchBlob, elements: int) -> ArrayOutcome:

@@ -16,6 +16,7 @@ from quorate.execute.native.array_elements import move_path
 from quorate.execute.trees.input_trees import find_destination, list_with_parents
 from quorate.execute.trees.result_trees import read_result_tree
 from quorate.files.job_paths import name_of
+from quorate.model.runs.trap import RunStatus
 from quorate.model.runs.workspace import require_paths
 
 
@@ -42,6 +43,11 @@ def list_entries(element: Element, *, with_deleted: bool = False) -> dict[str, E
         _require_valid(tree.deleted)
         entries |= dict.fromkeys(_drop_colliding(tree.deleted, entries), Deleted())
     return entries
+
+
+def is_stopped(element: Element) -> bool:
+    """Return whether members have agreed that the run used up its processor time, and sent its files unchecked."""
+    return element.status == RunStatus.OUT_OF_FUEL and read_result_tree(element.record).is_unchecked
 
 
 def list_lost(element: Element) -> list[str]:

@@ -1,4 +1,5 @@
-"""Explains a vote whose members disagreed: compares two of their results, and reports the difference and a fix."""
+"""Reads the copies of a job without an accepted result. If its members disagreed, compares two of their results, and
+reports the difference and a fix. If they ran out of time, returns what one of them has left."""
 
 from __future__ import annotations
 
@@ -8,7 +9,7 @@ from itertools import chain
 from typing import NamedTuple
 
 from quorate.client.results.array_elements import Element, elements_of
-from quorate.client.results.result import FetchBlob, read_array, read_array_log, read_log, read_output
+from quorate.client.results.result import FetchBlob, read_array, read_array_log, read_log, read_output, read_unchecked
 from quorate.client.results.result_diff import (
     PATH_CHARACTERS,
     LikelyCause,
@@ -16,6 +17,8 @@ from quorate.client.results.result_diff import (
     byte_differences,
     run_differences,
 )
+from quorate.client.results.run_entries import is_stopped
+from quorate.client.results.unchecked import Unchecked
 from quorate.client.results.vote_advice import compare_files, hash_files, suggest_patterns
 from quorate.errors import Fix, NoNetwork, Options, QuorateError
 from quorate.execute.kinds import kind_of
@@ -26,6 +29,7 @@ from quorate.model.agreement import Agreement
 from quorate.model.claim import Opening, Vote
 from quorate.model.job import Job, JobCore
 from quorate.model.outcome import Delivered, Outcome, Receipt
+from quorate.model.runs.trap import LATE
 from quorate.model.serialization.codec import decode
 from quorate.model.units import JobId, MicroCredits
 from quorate.privacy.tier import JobKeys
@@ -91,6 +95,17 @@ async def explain_split(receipt: Receipt, keys: JobKeys | None, fetch: FetchBlob
     return cause, fix.for_command_line()
 
 
+async def read_timed_out(receipt: Receipt, keys: JobKeys | None, fetch: FetchBlob) -> Unchecked | None:
+    """Return what the first member with a readable copy had when it stopped the run at its time limit."""
+    job = decode(receipt.agreement.body, Agreement).job
+    for opening in receipt.rounds[-1].openings if receipt.rounds else ():
+        if opening.body.vote.status in LATE and opening.body.log_bytes:
+            found = await read_unchecked(_assume_outcome(job, opening), keys, fetch, (), is_unfinished=True)
+            if not found.is_missing:
+                return found
+    return None
+
+
 def _assume_outcome(job: JobId, voter: Opening) -> Outcome:
     """Return the outcome as if this vote had won, so that its copy is checked like an accepted result."""
     return Outcome(
@@ -110,9 +125,10 @@ async def _read_runs(outcome: Outcome, core: JobCore, keys: JobKeys | None, fetc
         array = await read_array(outcome, keys, fetch, core.elements)
         return _VotedRuns(elements_of(array), await read_array_log(outcome, keys, fetch, core.elements))
     output = await read_output(outcome, keys, fetch)
-    if output.vote_on:  # the log had no part in this vote
-        return _VotedRuns(elements_of(output), (b"",))
-    return _VotedRuns(elements_of(output), ((await read_log(outcome, keys, fetch)).stderr,))
+    elements = elements_of(output)
+    if output.vote_on or is_stopped(elements[0]):  # the log had no part in this vote
+        return _VotedRuns(elements, (b"",))
+    return _VotedRuns(elements, ((await read_log(outcome, keys, fetch)).stderr,))
 
 
 def _differences(one: _VotedRuns, other: _VotedRuns) -> Iterator[RunDifference]:

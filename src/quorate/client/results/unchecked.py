@@ -1,4 +1,4 @@
-"""The part of a result that no vote covers, in a job that votes on named files.
+"""The part of a result that no vote covers, in a job that votes on named files or was stopped at a limit.
 
 One provider wrote it, and may have lied. It is therefore kept apart from the voted files, in memory and on the disk.
 """
@@ -23,7 +23,8 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Unchecked:
-    """What a job with `vote_on` has produced besides the voted files. It comes from one provider, and may be false.
+    """What a job with `vote_on` has produced besides the voted files, or all that a run has left at its limit of time.
+    It comes from one provider, and may be false.
 
     Attributes:
         provider: The id of that provider, in hexadecimal. It is empty for a run on this machine.
@@ -32,6 +33,7 @@ class Unchecked:
         files: The new or changed files that match no pattern, as content by path.
         omitted: The sizes in bytes of such files that were too large to be returned, by path.
         is_missing: Whether no agreeing provider delivered a readable copy, so that the other fields are empty.
+        is_unfinished: Whether the run was stopped at a limit, so that its files may be half written.
     """
 
     provider: str = ""
@@ -40,6 +42,7 @@ class Unchecked:
     files: Mapping[str, bytes] = field(default_factory=dict, repr=False)
     omitted: Mapping[str, int] = field(default_factory=dict)
     is_missing: bool = False
+    is_unfinished: bool = False
 
     def save(self, folder: str | Path) -> list[Path]:
         """Write `stdout.txt`, `stderr.txt` and the directory `files` into a directory. Nothing is replaced.
@@ -54,14 +57,16 @@ class Unchecked:
         return [file.place for file in save_unchecked(self, Path(folder), "") if file.how != "withheld"]
 
 
-def open_unchecked(sent: UncheckedOutput, vote_on: tuple[str, ...], provider: str = "") -> Unchecked:
+def open_unchecked(
+    sent: UncheckedOutput, vote_on: tuple[str, ...], provider: str = "", *, is_unfinished: bool = False
+) -> Unchecked:
     """Validate what a provider has sent. Raises MalformedBytes for paths that no honest provider returns."""
     paths = sorted([*(file.path for file in sent.files), *(file.path for file in sent.omitted)])
     try:
         require_paths(paths)
     except InvalidField as error:
         raise MalformedBytes(error.message, field="result") from None
-    patterns = VotePatterns(vote_on)
+    patterns = VotePatterns(() if is_unfinished else vote_on)
     if any(patterns.list_matching(name_of(path)) for path in paths):
         raise MalformedBytes("an unchecked file has a name that the vote covers", field="result")
     return Unchecked(
@@ -70,6 +75,7 @@ def open_unchecked(sent: UncheckedOutput, vote_on: tuple[str, ...], provider: st
         log=sent.stderr,
         files={file.path: file.content for file in sent.files},
         omitted={file.path: file.size_bytes for file in sent.omitted},
+        is_unfinished=is_unfinished,
     )
 
 

@@ -1,8 +1,9 @@
-"""Saves and describes the part of a result that `--vote-on` leaves unchecked."""
+"""Saves and describes the part of a result that `--vote-on` or a limit of time leaves unchecked."""
 
 from __future__ import annotations
 
 import os
+import posixpath
 from itertools import count
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -31,7 +32,7 @@ class SavedUnchecked(NamedTuple):
         names = [name for name, data in (("the log", unchecked.log), ("the printed output", unchecked.output)) if data]
         others = len(unchecked.files) + len(unchecked.omitted)
         if others:
-            names.append(plural(others, "other file"))
+            names.append(plural(others, "unfinished file" if unchecked.is_unfinished else "other file"))
         if not names:
             return "one provider says that there was no other output" if unchecked.provider else ""
         subject = " and ".join(filter(None, (", ".join(names[:-1]), names[-1])))
@@ -46,7 +47,8 @@ class SavedUnchecked(NamedTuple):
         if self.unchecked.is_missing:
             notes.append("no provider has delivered a readable copy of the unchecked log and other files")
         if large := [f"{path} ({file_size(size_bytes)})" for path, size_bytes in self.unchecked.omitted.items()]:
-            notes.append(f"not returned: {some(large, NAMES_MAX)}; a file of that size returns only if it is voted on")
+            when = "from a run that ends in time" if self.unchecked.is_unfinished else "if it is voted on"
+            notes.append(f"not returned: {some(large, NAMES_MAX)}; a file of that size returns only {when}")
         if withheld := [file.path for file in self.saved if file.how == "withheld"]:
             names = some(withheld, NAMES_MAX)
             notes.append(f"left out {names}, which your tools might run (--out NEW_DIRECTORY saves all)")
@@ -74,8 +76,17 @@ def keep_unchecked(unchecked: Unchecked, out: Path | None, prefix: str, job: str
     root = out or Path()
     numbered = (f"{prefix}here-{number}" for number in count(1))
     name = f"{prefix}job-{job[:8]}" if job else next(name for name in numbered if not os.path.lexists(root / name))
+    if unchecked.is_unfinished and job:
+        name = posixpath.join(posixpath.dirname(prefix), f"unfinished-{job[:8]}")
     folder = root / name
     try:
         return SavedUnchecked(unchecked, folder, save_unchecked(unchecked, out, f"{name}/"))
     except QuorateError as error:  # one provider must not be able to make a voted job fail
         return SavedUnchecked(unchecked, folder, [], printable(error.message))
+
+
+def keep_timed_out(error: QuorateError, unchecked: Unchecked | None, out: Path | None, prefix: str, job: str) -> None:
+    """Save what a job without a result has left, if anything, and add its place to the job's `error`."""
+    if unchecked and (unchecked.output or unchecked.files or unchecked.omitted or unchecked.log):
+        rest = keep_unchecked(unchecked, out, prefix, job)
+        error.message = printable("; ".join((error.message, rest.describe(), *rest.list_notes())))

@@ -26,6 +26,7 @@ from quorate.client.keys.job_keys import KeyFinder
 from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import list_contents
 from quorate.client.results.result import Result
+from quorate.client.results.run_entries import is_stopped
 from quorate.client.submission.placement import Placer
 from quorate.client.transport.api_client import ApiClient
 from quorate.crypto.digests import blob_digest, body_digest, digest
@@ -301,10 +302,10 @@ def difference_of(program: Program, given: Sequence[Element], known: Sequence[El
 
 
 def _as_from_provider(known: Element, given: Element) -> Element:
-    """Drop what only a run on its owner's machine keeps at a limit: the files, and in a sandbox the printed output."""
-    if not read_result_tree(known.record).is_unfinished:
+    """Drop the files and the printed output of a stopped sandbox, which a provider delivers outside its result."""
+    if not (is_stopped(given) and read_result_tree(known.record).is_unfinished):
         return known
-    return replace(known, written=given.written and known.written, files={}, record=b"")
+    return replace(known, written=b"", files={}, record=given.record)
 
 
 def _outcome(run: Element) -> ElementOutcome:

@@ -209,6 +209,7 @@ class _Jail:
         self._limits = order.command.limits
         self._deadline_s = began_s + self._limits.run_ms / 1000
         self._is_late = False
+        self._is_segment = order.command.carried is not None
         self._bubblewrap = order.backend.program
         self._handles = order.handles
         self._printed_bytes_max = min(self._limits.output_bytes, OUTPUT_BYTES_MAX)
@@ -316,6 +317,8 @@ class _Jail:
         agree. The exception is `Limits.returns_files_at_limit`.
         """
         self._require_free_space()
+        if self._is_late and not self._is_segment:
+            return self._collect_result(RunStatus.CPU_SHARE if self._share.was_held else RunStatus.WALL_CLOCK)
         if limit := self._find_disk_limit():  # first, because a failed write can cause any other ending
             return Execution(status=limit)
         if refused := self._detect_exhausted_resource():
@@ -324,7 +327,13 @@ class _Jail:
         if limit and not (limit is RunStatus.OUT_OF_FUEL and self._limits.returns_files_at_limit):
             is_printed = limit is RunStatus.OUTPUT_LIMIT and self._limits.output_bytes > OUTPUT_BYTES_MAX
             return Execution(status=limit, log=TOO_MUCH_PRINTED if is_printed else b"")
+        return self._collect_result(limit)
+
+    def _collect_result(self, limit: RunStatus | None) -> Execution:
+        """Return the output and the files of a command that has exited, or was stopped at a `limit`."""
         code = 0 if limit else self._read_exit_code()
+        # What a member happens to find when it stops a run must not change its vote.
+        fixed_status = None if self._is_segment else limit
         strays = self._find_stray_files()
         try:
             collected = result_files.collect_files(
@@ -335,9 +344,9 @@ class _Jail:
                 strays=list_stray_results(strays),
             )
         except ReserveReached:
-            return Execution(status=RunStatus.SCRATCH_LIMIT)
+            return Execution(status=fixed_status or RunStatus.SCRATCH_LIMIT)
         if collected is None:
-            return Execution(status=RunStatus.OUTPUT_LIMIT)
+            return Execution(status=fixed_status or RunStatus.OUTPUT_LIMIT)
         if code and self._has_large_inputs() and READ_ONLY.search(self._log.kept):
             self._log.add(UNCHANGEABLE_INPUT)
         if code and self._command.advises_on_writes and READ_ONLY.search(self._log.kept):
@@ -458,7 +467,7 @@ class _Jail:
             return RunStatus.CPU_SHARE
         if self._output.size > self._printed_bytes_max:
             return RunStatus.OUTPUT_LIMIT
-        # `wall_clock` is no vote, so nothing would be delivered. Either way, only the used processor time is billed.
+        # A late segment must be a result, and `wall_clock` is none. Either way, only the used processor time is billed.
         if self._is_late or self.usage.cpu_ms * FUEL_PER_CPU_MS > self._limits.fuel:
             return RunStatus.OUT_OF_FUEL
         return None

@@ -32,7 +32,8 @@ _OF_QUORATE = re.compile(
 class ResultTree(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
     """`executables` are the result's files with the executable bit, and `plain` the inputs that have lost it. `folders`
     are the new empty directories, `links` has the target of each new link, and `deleted` the inputs that are gone.
-    `lost` names some of what cannot return. A run that `is_unfinished` was stopped at a limit."""
+    `lost` names some of what cannot return. A run that `is_unfinished` was stopped at a limit. With `is_unchecked`, all
+    that such a run has left is in the part that no vote covers."""
 
     executables: FilePaths = ()
     plain: FilePaths = ()
@@ -41,6 +42,7 @@ class ResultTree(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown
     deleted: FilePaths = ()
     lost: Annotated[tuple[FilePath, ...], msgspec.Meta(max_length=LOST_MAX)] = ()
     is_unfinished: bool = False
+    is_unchecked: bool = False
 
     @property
     def is_too_large(self) -> bool:

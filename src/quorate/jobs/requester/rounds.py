@@ -500,7 +500,7 @@ def _end_round_without_quorum(state: JobState, now: Millis) -> JobStep:
     assert tally is not None
     is_short = method_of(state.terms.proof).is_proved  # a provable run is short, so only a faulty machine makes it fail
     if opened and not is_short and len(tally.failed) == len(opened) and (failure := common_failure(failures)):
-        return endings.fail_with_status(state, failure, now)
+        return split_votes.collect_or_fail(state, failure, now)
     state = note(state, now, f"round {current.number} ended without a quorum ({tally.outcome})")
     return start_round(state, now)
 

@@ -14,7 +14,6 @@ import shutil
 import tempfile
 from bisect import bisect_right
 from collections.abc import AsyncIterator, Callable
-from functools import partial
 from itertools import accumulate
 from pathlib import Path
 from typing import NamedTuple
@@ -27,7 +26,7 @@ from quorate.crypto.sealing import out_key
 from quorate.errors import DiskFull, QuotaReached, WorldError
 from quorate.execute.engine import Execution
 from quorate.execute.kind import Guest
-from quorate.execute.named_votes import divide_execution
+from quorate.execute.named_votes import complete_stopped, divide_execution, is_stopped_sandbox
 from quorate.execute.sandbox import disk_tree
 from quorate.execute.segment_state import complete_segment
 from quorate.files.private import make_private_folder, world_error
@@ -41,6 +40,7 @@ from quorate.node.roles.provider.data_sets import DataUnavailable
 from quorate.node.transfers.data_set_store import DataStore, KeepTerms
 from quorate.privacy.claims import bucket, build_link
 from quorate.privacy.tier import OpenedInput, Sealed
+from quorate.verify.methods import method_of
 
 
 class ResultFolder(NamedTuple):
@@ -124,23 +124,18 @@ class ResultSealer:
             except OSError:
                 await asyncio.to_thread(shutil.rmtree, path, ignore_errors=True)
 
-    async def divide_result(self, folder: ResultFolder, execution: Execution, vote_on: tuple[str, ...]) -> Execution:
-        """Set apart what the vote does not cover, if the job has the patterns `vote_on`."""
-        if not vote_on:
-            return execution
-        try:
-            return await asyncio.to_thread(divide_execution, execution, vote_on, folder.path)
-        except OSError as error:
-            raise self._to_refusal(error) from None
-
     async def complete_result(self, folder: ResultFolder, execution: Execution, guest: Guest, job: Job) -> Execution:
-        """Return the result on which the members vote, if the job has patterns or is a segment of a chain."""
-        execution = await self.divide_result(folder, execution, guest.workspace.vote_on)
-        if not guest.workspace.segment:
-            return execution
-        complete = partial(complete_segment, execution, guest.run_input, folder.path, is_private=job.private)
+        """Return the result on which the members vote, if the run was stopped, has patterns or is a segment."""
+        vote_on, path = guest.workspace.vote_on, folder.path
         try:
-            return await asyncio.to_thread(complete)
+            if is_stopped_sandbox(execution, job.core, guest.workspace):
+                is_bought = method_of(job.core.proof).is_bought
+                return await asyncio.to_thread(complete_stopped, execution, vote_on, path, is_bought=is_bought)
+            if vote_on:
+                execution = await asyncio.to_thread(divide_execution, execution, vote_on, path)
+            if not guest.workspace.segment:
+                return execution
+            return await asyncio.to_thread(complete_segment, execution, guest.run_input, path, is_private=job.private)
         except OSError as error:
             raise self._to_refusal(error) from None
 

@@ -182,7 +182,7 @@ class OwnWorkers:
         core = state.value.core
         modules = open_modules(state.value, opened.secret, [await self._load_blob(one) for one in core.module_blobs])
         further = {name: await self._load_blob(one) for name, one in kind_of(core.program).blobs(core).items()}
-        guest = guest_of(core, opened.plaintext, modules, further)._replace(is_single_run=True, is_own=True)
+        guest = guest_of(core, opened.plaintext, modules, further)._replace(is_single_run=True)
         # This node is the only source of the data, so it does not wait for a damaged chunk to be replaced.
         sets = tuple(wanted_set(data, self._node.node_id, lambda: False) for data in guest.workspace.data)
         if tuple(wanted.use for wanted in sets) != core.data:
