@@ -267,7 +267,8 @@ class ProgramKind:
         self.require_segment_support(core)
         program, *dependencies = guest.modules
         # A sandbox is stopped by the clock, and WebAssembly at the same instruction everywhere.
-        keeps_files = guest.workspace.tree is not None and (self.has_unchecked_ending(core) or self.is_module)
+        is_sandboxed = self.allows_named_votes
+        keeps_files = bool(guest.workspace.tree) and (self.has_unchecked_ending(core) or not is_sandboxed)
         task = Task(
             id=key,
             module=program.code,
