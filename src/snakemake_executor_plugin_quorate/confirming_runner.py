@@ -170,7 +170,8 @@ class ConfirmingRunner(runner.Runner):
             self._cancel(record["job"])
         key: str = record["key"]
         if self._has_begun and self._in_turn(lambda: key in self._confirmer.state.runs):
-            if record["digest"] == digest and record.get("program") in self._list_programs(step):
+            is_same = runner.is_same_step(step, digest, record, lambda: self._in_turn(lambda: self._read_input(key)))
+            if is_same and record.get("program") in self._list_programs(step):
                 self._say(f"rule {step.rule} continues with its earlier copies")
                 return key
             self._say(f"rule {step.rule}, its image or an input has changed, so its copies are replaced")
@@ -178,6 +179,11 @@ class ConfirmingRunner(runner.Runner):
         else:
             self._release_inputs(key)
         return ""
+
+    def _read_input(self, key: str) -> bytes:
+        if not self._store.has_draft(key):
+            raise errors.ResultGone("the run's job is no longer stored")
+        return self._store.read_draft(key).input
 
     def _submit(self, step: Step, digest: str) -> str:
         """Add the step's run and return its name, or submit the job of an unchecked step."""

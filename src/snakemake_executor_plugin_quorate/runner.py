@@ -9,12 +9,15 @@ import secrets
 import threading
 import time
 from collections.abc import Callable, Collection
+from dataclasses import replace
 from pathlib import Path
 from typing import TypeVar
 
 import quorate
 from quorate import errors
 from quorate.model.protocols import awaits_upgrade
+from quorate.model.runs.workspace import RunInput
+from quorate.model.serialization.codec import decode
 from quorate.verify.confirmation.state import CONFIRM, SEQUENCE_COPIES
 from quorate.verify.patient_odds import REDRAWS_MAX
 from snakemake_executor_plugin_quorate.metadata import METADATA_SCRIPT, write_metadata_script
@@ -44,6 +47,20 @@ LOST_PROVIDERS = ("TransferTimeout", "VerifyTimeout", "JobRejected", "MatchTimeo
 def locate_work(step: Step) -> Path:
     """Return the directory for the step's added files and its downloads."""
     return STATE_DIRECTORY / "work" / step.name
+
+
+def is_same_step(step: Step, digest: str, record: dict[str, str], read_input: Callable[[], bytes]) -> bool:
+    """Return whether the `record` of an earlier run is one of this step, whose digest is `digest`.
+
+    The digest covers the plugin's script, which was another in release 0.8.0. Only the job's input still has that.
+    """
+    if record["digest"] == digest:
+        return True
+    with contextlib.suppress(errors.UserError):
+        (script,) = decode(read_input(), RunInput).inputs
+        is_earlier = b"\nlist_executables() {\n" in script
+        return is_earlier and replace(step, script=script.decode()).compute_digest() == record["digest"]
+    return False
 
 
 T = TypeVar("T")
@@ -182,7 +199,8 @@ class Runner:
             return ""
         with contextlib.suppress(errors.UnknownJob):
             view = self.compute.status(record["job"])
-            is_same = record["digest"] == digest and view.program in self._list_programs(step)
+            is_same = is_same_step(step, digest, record, lambda: self._read_job_input(view.job))
+            is_same = is_same and view.program in self._list_programs(step)
             if is_same and (view.has_result or not view.ended):
                 self._say(f"rule {step.rule} continues with job {view.job[:12]}")
                 with self._money:
@@ -194,6 +212,9 @@ class Runner:
                 self.compute.cancel(view.job)
         self.jobs.remove(step.name)
         return ""
+
+    def _read_job_input(self, job: str) -> bytes:
+        return self.compute.team.open_job(job, lambda core: None).input
 
     def _list_programs(self, step: Step) -> set[str]:
         """Return the programs with which the step could run now. A tag in a registry may name another image than

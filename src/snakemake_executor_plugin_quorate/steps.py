@@ -26,25 +26,8 @@ RESERVED_NAMES = ("dev", "resume", "tmp", "usr")
 """A job can neither receive nor return a directory with one of these names, so it gets a link in its place."""
 OUTSIDE_DIRECTORY = f"{STEP_DIRECTORY}/root"
 """The directory of a job that holds the files from outside the working directory, by their absolute paths."""
-EXECUTABLES_FILE = f"{STEP_DIRECTORY}/executables"
-"""The file in which a job lists its executable outputs, because a result has no permissions."""
-LIST_EXECUTABLES = r"""list_executables() {
-    for path do
-        if [ -L "$path" ]; then continue
-        elif [ -d "$path" ]; then list_executables "$path"/* "$path"/.[!.]* "$path"/..?*
-        elif [ -x "$path" ]; then printf '%s\0' "$path"
-        fi
-    done
-}"""
-COPY_LINKS = r"""copy_links() {
-    for path do
-        if [ -L "$path" ]; then
-            if cp -RL "$path" "$copy"; then rm "$path"; mv "$copy" "$path"; else rm -rf "$copy"; fi
-        elif [ -d "$path" ]; then copy_links "$path"/* "$path"/.[!.]* "$path"/..?*
-        fi
-    done
-}"""
-"""Replaces the links at and below its arguments with copies. A broken link stays, so that the job reports it."""
+DONE_FILE = f"{STEP_DIRECTORY}/done"
+"""The file on which a step without outputs is voted. A vote without patterns would cover its logs too."""
 THREAD_VARIABLES = (
     *(f"{library}_NUM_THREADS" for library in ("OMP", "GOTO", "OPENBLAS", "MKL", "NUMEXPR")),
     "VECLIB_MAXIMUM_THREADS",
@@ -89,7 +72,7 @@ class Step:
     @property
     def patterns(self) -> list[str]:
         """The patterns of the vote."""
-        return [*map(place_in_job, self.outputs), EXECUTABLES_FILE]
+        return [*map(place_in_job, self.outputs)] or [DONE_FILE]
 
     def compute_digest(self) -> str:
         """Return a digest that changes with the command, the limits, a saved image, or any input."""
@@ -359,15 +342,13 @@ def _write_script(job: Any, directories: list[str], links: dict[str, str]) -> It
         yield guard_line(path, f"link {quote(path)} {quote(target)}")
     yield f". {METADATA_SCRIPT}"
     yield f"{quote(name_shell(job))} {STEP_DIRECTORY}/command </dev/null"
-    yield f"copy={STEP_DIRECTORY}/copy"
-    yield COPY_LINKS
     returned = sorted((*job.output, *_list_log_directories(job)))
-    for path in returned:
+    for path in filter(_may_be_elsewhere, returned):
         yield from _collect_output(path)
     for output in job.output:
         yield from _touch_output(job, output)
-    yield LIST_EXECUTABLES
-    yield f"list_executables {shlex.join(f'./{place_in_job(path)}' for path in job.output)} >{EXECUTABLES_FILE}"
+    if not job.output:
+        yield f": >{DONE_FILE}"
     # The job would report these as not returned.
     for path in (*filter(_may_be_elsewhere, returned), *reserved):
         yield guard_line(path, f"rm -rf -- {quote(path)}")
@@ -391,23 +372,20 @@ def _provide_working_directory(job: Any) -> Iterator[str]:
 
 
 def _collect_output(output: str) -> Iterator[str]:
-    """Yield the lines that put an output where the job returns it. A result has no links."""
-    path = shlex.quote(f"./{place_in_job(output)}")
-    if _may_be_elsewhere(output):
-        written = shlex.quote(output)
-        yield f"if [ -e {written} ]; then"
-        yield guard_line(output, f"rm -rf {path}")
-        yield guard_line(output, f"cp -RL {written} {path}")
-        yield "fi"
-    yield f"copy_links {path}"
+    """Yield the lines that bring an output from elsewhere to where the job returns it."""
+    path, written = shlex.quote(f"./{place_in_job(output)}"), shlex.quote(output)
+    yield f"if [ -e {written} ]; then"
+    yield guard_line(output, f"rm -rf {path}")
+    yield guard_line(output, f"cp -RP {written} {path}")
+    yield "fi"
 
 
 def _touch_output(job: Any, output: Any) -> Iterator[str]:
-    """Yield the lines that create the files which Snakemake adds after a command. A result has no empty directories."""
+    """Yield the lines that create the files which Snakemake adds after a command."""
     path = shlex.quote(f"./{place_in_job(output)}")
     if output.is_directory:
         if output in job.touch_output:
             yield f"mkdir -p {path}"
-        yield f": >>{path}/.snakemake_timestamp"
+        yield f"[ -L {path} ] || : >>{path}/.snakemake_timestamp"
     elif output in job.touch_output:
         yield f": >>{path}"

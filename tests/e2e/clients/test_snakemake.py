@@ -101,7 +101,7 @@ def test_a_workflow_runs_with_a_vote_and_a_receipt_for_each_step(net: Network, f
         checkpoint split:
             input: "tmp/sorted.txt"
             output: directory("parts"), directory("empty"), touch("split.done"), "link.txt"
-            shell: "mkdir parts empty; cat {input} > parts/a=1.txt; ln -s {input} link.txt"
+            shell: "mkdir parts empty; cat {input} > parts/a=1.txt; ln -s parts/a=1.txt link.txt"
         rule sort:
             input: "../fruit.txt"
             output: temp("tmp/sorted.txt")
@@ -301,7 +301,7 @@ def test_touched_directories_links_and_absolute_paths_work_in_any_image(flow: Wo
             log: os.path.abspath("free.log")
             shell:
                 "mkdir {output[0]} {output[0]}/first; cd {output[0]}; stat -c '%F %s %Y' {input}/* > first/seen; "
-                "ln -s first latest; ln -s {input}/numbers first/.numbers; cat ../table > {log} || echo none > {log}"
+                "ln -s first latest; ln -s ../../in/numbers first/.numbers; cat ../table > {log} || echo none > {log}"
         use rule free as occupied with:
             output: directory(os.path.abspath("occupied")), touch(directory("occupied.done"))
             log: os.path.abspath("occupied.log")
@@ -316,6 +316,42 @@ def test_touched_directories_links_and_absolute_paths_work_in_any_image(flow: Wo
         assert flow.read(f"{rule}.log").splitlines()[0] == logged
         assert (flow.folder / f"{rule}.done").is_dir()
     assert not re.search("not returned|left out|does not declare", printed), printed
+
+
+@pytest.mark.parametrize("options", [(), ("--quorate-unchecked", "links", "undeclared", "outside", "wide")])
+def test_an_output_that_is_a_link_stays_one_or_fails_its_rule(flow: Workflow, options: tuple[str, ...]) -> None:
+    for path in ("in/a", "mixed/a", "mixed/.secret", "../far"):
+        flow.write(path, "1\n")
+    flow.write(
+        "Snakefile",
+        """
+        rule all:
+            input: "out/relative", "undeclared", "outside", "wide"
+        rule links:
+            input: "in/a"
+            output: "out/relative", "out/absolute", directory("folder"), "tool"
+            shell: "ln -s ../in/a out/relative; ln -s $PWD/in/a out/absolute; ln -s in folder; :>tool; chmod +x tool"
+        rule undeclared:
+            output: "undeclared"
+            shell: "echo 1 > side; ln -s side {output}"
+        rule outside:
+            input: os.path.abspath("../far")
+            output: "outside"
+            shell: "ln -s {input} {output}"
+        rule wide:
+            input: "mixed/a"
+            output: directory("wide")
+            shell: "ln -s mixed {output}"
+        """,
+    )
+    printed = flow.run("all", "--keep-going", *options, exit_code=1)
+    links = {name: os.readlink(flow.folder / name) for name in ("out/relative", "out/absolute", "folder")}
+    assert links == {"out/relative": "../in/a", "out/absolute": "../in/a", "folder": "in"}
+    assert os.access(flow.folder / "tool", os.X_OK)
+    for rule in ("undeclared", "outside", "wide"):
+        assert re.search(f"left '?{rule}'?, a pipe or a link .* --quorate-local {rule}", printed), printed
+        assert not os.path.lexists(flow.folder / rule)
+    flow.run("all", "--quorate-local", "undeclared", "outside", "wide")
 
 
 def test_a_python_script_needs_no_snakemake_in_its_image(flow: Workflow) -> None:
@@ -424,6 +460,40 @@ def test_an_interrupt_cancels_and_a_killed_run_does_not_pay_again(flow: Workflow
     flow.run("--rerun-incomplete", "--config", "seconds=2")
     assert flow.read("out") == "done\n"
     assert len(flow.list_jobs()) == 2
+
+
+KILLED_RELEASE = """
+import os, signal
+from snakemake_executor_plugin_quorate import executor, steps
+
+def write_script(*arguments, write=steps._write_script):
+    yield from write(*arguments)
+    yield "list_executables() {\\n    printf './out\\\\0'\\n}"
+    yield "list_executables >.quorate-step/executables"
+
+if os.path.exists("earlier"):
+    steps._write_script = write_script
+    steps.Step.patterns = ["out", ".quorate-step/executables"]
+    executor.Executor._save = lambda *arguments: os.kill(os.getpid(), signal.SIGKILL)
+
+rule slow:
+    output: "out"
+    shell: "echo done > {output}"
+"""
+"""A workflow that, while the file `earlier` exists, submits a job as release 0.8.0 did, and dies before it saves it."""
+
+
+@pytest.mark.parametrize("options", [(), ("--quorate-proof", "confirm")])
+def test_a_job_of_an_earlier_release_is_not_paid_again(flow: Workflow, options: tuple[str, ...]) -> None:
+    flow.write("Snakefile", KILLED_RELEASE)
+    flow.write("earlier", "")
+    flow.run("--nolock", *options, exit_code=-signal.SIGKILL)
+    count = len(flow.list_jobs())
+    (flow.folder / "earlier").unlink()
+    printed = flow.run("--rerun-incomplete", *options)
+    assert (flow.read("out"), len(flow.list_jobs())) == ("done\n", count)
+    assert os.access(flow.folder / "out", os.X_OK)
+    assert "does not declare" not in printed
 
 
 def test_an_undeclared_large_file_does_not_replace_a_later_input(flow: Workflow) -> None:
