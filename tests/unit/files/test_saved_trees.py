@@ -102,7 +102,7 @@ def test_a_deletion_that_could_lose_data_fails_instead(cause, monkeypatch):
     path = "shared/sent.csv" if cause == "link" else "sent.csv"
     Path("shared").symlink_to("private")
     if cause == "size":
-        monkeypatch.setattr("quorate.client.results.result_files.UNDO_BYTES_MAX", 3)
+        monkeypatch.setattr("quorate.client.results.save_plan.UNDO_BYTES_MAX", 3)
     _, error = save({".done/sent.csv": b"mine"} if cause == "withheld" else {}, deleted=(path,))
     assert f"{path} was not deleted" in error.message
     assert Path(path).read_text() == "mine"

@@ -100,7 +100,9 @@ class Destination(NamedTuple):
 
     def find_save_error(self, saved: Sequence[SavedFile], job: str = "") -> errors.QuorateError | None:
         """Return the error for results that did not get their names. The steps of a project find them anyway."""
-        way = "run it again with" if self.is_local else f"type quorate result {job[:12]}".strip()
+        way = (
+            f"start {self.how_to_save_again}" if self.is_local else f"type {self.how_to_save_again} {job[:12]}".strip()
+        )
         return None if self.save else describe_unreplaced(saved, f"{way} --out NEW_DIRECTORY")
 
 

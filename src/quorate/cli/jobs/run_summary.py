@@ -258,7 +258,7 @@ def files_parts(saved: Sequence[SavedFile], again: str = "quorate result") -> li
 
     `again` is the command that the user can run to save them elsewhere.
     """
-    hint = "" if any(file.is_guarded for file in saved) else " (--out . replaces)"
+    hint = "" if any(file.is_protected for file in saved) else " (--out . replaces)"
     forms = {
         "new": "new {files} {places}",
         "same": "{places} as before",
