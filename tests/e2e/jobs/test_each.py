@@ -131,10 +131,10 @@ def test_only_what_has_changed_is_paid_for_again(run):
 
     shutil.rmtree("elements/a")
     write({"elements/b/x.txt/printed-output.txt": "edited"})
-    assert run("--each '?/*' show.wat")["paid_micro"] == 0
+    assert run("--each '?/*' show.wat", 29)["paid_micro"] == 0  # a later step would read the edited file
     assert (b"one" in read_printed("elements/a/x.txt"), read_printed("elements/b/x.txt")) == (True, b"edited")
-    assert list(list_jobs(run("--each '?/*' show.wat"))) == ["b/x.txt"]  # its result is still not in its place
-    assert set(list_jobs(run("--each '?/*' --env A=1 show.wat")).values()).isdisjoint(list_jobs(first).values())
+    assert list(list_jobs(run("--each '?/*' show.wat", 29))) == ["b/x.txt"]  # its result is still not in its place
+    assert set(list_jobs(run("--each '?/*' --env A=1 show.wat", 29)).values()).isdisjoint(list_jobs(first).values())
 
 
 @pytest.mark.parametrize(("owner", "step"), [(Quorate, "submit"), (file_results, "save_files")])

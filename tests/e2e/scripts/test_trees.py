@@ -115,6 +115,18 @@ def test_another_directory_for_the_results_leaves_the_inputs_alone(typed):
     assert describe("../out").items() >= {"res/none": None, "best": "res", "res/tool": ("echo hi\n", True)}.items()
 
 
+def test_a_link_to_an_input_leads_to_it_from_another_directory(typed):
+    write({"../far.txt": "far"})
+    typed("run --out ../out --container ../tool.tar --dir in -- sh -c 'ln -s in/draft.txt one; ln -s in/old all'")
+    assert describe("../out") == {"one": "../project/in/draft.txt", "all": "../project/in/old"}
+    error = typed("run --out ../out --container ../tool.tar --file ../far.txt -- ln -s far.txt f", is_refused=True).err
+    assert "put that input at ../out/far.txt" in " ".join(error.split())
+    shutil.copy("../far.txt", "../out")
+    typed("result --out ../out")
+    typed("run --container ../tool.tar --dir in --each ../far.txt -- sh -c 'ln -s {} own; ln -s in/v1.csv shared'")
+    assert [Path("elements/far", name).read_text() for name in ("own", "shared")] == ["far", "1"]
+
+
 @pytest.mark.parametrize(("command", "name"), [("ln -s /bin/sh shell", "shell"), ("mkdir /out; :>/out/t", "/out/t")])
 def test_what_cannot_return_fails_the_command_after_the_rest_is_saved(typed, command, name):
     line = f"--container ../tool.tar -- sh -c 'echo 1 > rest; {command}'"
@@ -155,6 +167,36 @@ def test_each_run_gets_its_mode_and_returns_its_tree(typed):
         typed(f"run --force --container ../tool.tar --each in/tool -- {command}")
     (folder,) = {path.parent for path in Path("elements").rglob("latest")}
     assert describe(folder) == {"none": None, "v": ("", False), "latest": "v"}
+
+
+@pytest.mark.parametrize("command", ["run", "submit"])
+def test_a_changed_mode_or_link_repeats_a_finished_run(typed, network, command):
+    write({"own": "", "in/v2.csv": "1"})
+    script = "mkdir tmp; (readlink in/latest.csv; [ -x {} ] && echo x; echo) > tmp/seen"
+
+    def run():
+        before = len(network.client().list())
+        done = typed(f"{command} --json --container ../tool.tar --dir in --each own -- sh -c '{script}'")
+        if command == "submit":
+            typed(f"status {json.loads(done.out)['batch']} --watch")
+        return Path("elements/own/tmp/seen").read_text().split(), len(network.client().list()) - before
+
+    assert [run(), run()] == [(["v1.csv"], 1), (["v1.csv"], 0)]
+    Path("own").chmod(0o755)
+    assert run() == (["v1.csv", "x"], 1)
+    Path("in/latest.csv").unlink()
+    Path("in/latest.csv").symlink_to("v2.csv")
+    assert run() == (["v2.csv", "x"], 1)
+
+
+def test_code_that_each_run_generates_is_saved_or_fails_the_command(typed):
+    line = "--container ../tool.tar --each in/tool -- sh -c ': > made.py; : {}'"
+    assert "--out NEW_DIRECTORY" in " ".join(typed(f"run {line}", is_refused=True).err.split())
+    assert not Path("elements/tool/made.py").exists()
+    typed(f"run --out ../out {line}")
+    typed(f"run --here {line}")
+    assert Path("elements/tool/made.py").exists()
+    assert Path("../out/elements/tool/made.py").exists()
 
 
 def test_the_bundle_of_a_receipt_reruns_with_the_tree(typed):

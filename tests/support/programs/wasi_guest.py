@@ -40,6 +40,7 @@ class CallingGuest:
     ) -> None:
         sent = tuple(RunFile(*file) for file in sorted((files or {}).items()))
         workspace = msgspec.structs.replace(NO_WORKSPACE, name="guest", files=sent, environment=environment)
+        workspace = msgspec.structs.replace(workspace, tree=fields.pop("tree", None))
         fields = {"given": GIVEN, "digest": blob_digest(b""), **fields}
         task = Task(id=b"", module=b"", profile=COMMAND, workspace=workspace, **fields)
         self.fuel = task.limits.fuel + FUEL_RESERVE

@@ -186,6 +186,7 @@ def test_a_result_is_recorded_in_a_directory_whose_name_is_not_utf8(batch, monke
     Path("a.txt").write_text("a")
     runs = find_files("*.txt", Path("elements"))
     drafts = SimpleNamespace(runs=runs, names=["a"], code="c", settings="", packages={}, skips_missing=False)
+    drafts.template = SimpleNamespace(input_media="", origin=None, is_here=False)
     with open_results(drafts, None) as results:
         results.save(0, Element(0, "success", 0, b"7"), None, "", 0)
     with open_results(drafts, None) as results:

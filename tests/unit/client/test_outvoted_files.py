@@ -26,6 +26,7 @@ def open_confirmed():
     drafts = SimpleNamespace(
         runs=describe_files(["a.txt"]), names=["a"], code="", settings="", packages={}, skips_missing=False
     )
+    drafts.template = SimpleNamespace(input_media="", origin=None, is_here=False)
     with file_results.open_results(drafts, None) as results:
         results.may_be_outvoted = True
         yield results

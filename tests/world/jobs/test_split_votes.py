@@ -22,7 +22,7 @@ from tests.world.simulation.weather import Weather
 from tests.world.simulation.world import World, play
 
 from quorate.client.draft import Draft
-from quorate.errors import JobRejected
+from quorate.errors import JobRejected, RunTimeout
 from quorate.execute.engine import Execution, Task
 from quorate.execute.native.program import NO_WHEELS, native_program
 from quorate.jobs.requester.state import JobState, Matched
@@ -33,7 +33,7 @@ from quorate.model.claim import FUEL_PER_CPU_MS
 from quorate.model.effects import Post
 from quorate.model.network import SCORE_AT_START
 from quorate.model.responses.upgrade_views import UpgradeOrder
-from quorate.model.runs.workspace import NO_WORKSPACE, RUN_INPUT, RunFile, RunInput
+from quorate.model.runs.workspace import NO_WORKSPACE, RUN_INPUT, InputTree, RunFile, RunInput
 from quorate.model.serialization.codec import encode
 from quorate.model.transaction import Cancel, Settle
 from quorate.node.roles.provider.wheels import WheelsUnavailable
@@ -287,3 +287,25 @@ def test_minutes_of_preparing_are_neither_silence_nor_run_time() -> None:
         assert await world.result(job) == output(INPUT)
 
     assert paid(play_scripts(story, lambda number: {}, providers=5)) == {"price": 4}
+
+
+@pytest.mark.parametrize("withholders", [0, 3, 4])
+def test_unfinished_files_change_no_pay(withholders: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    def list_payments(tree: InputTree | None, stopped: Callable[[int], dict[str, Any]]) -> Any:
+        async def story(world: World) -> None:
+            workspace = replace(NO_WORKSPACE, name="main.py", tree=tree)
+            given = encode(RunInput(workspace=workspace, arguments=(), inputs=(b"",)))
+            job = await world.submit(draft_in(world, input=given))
+            with pytest.raises(RunTimeout):
+                await world.result(job)
+            unfinished = await world.customers[0].unfinished(job)
+            assert (unfinished and [*unfinished.files]) == (["out.csv"] if tree and withholders < 4 else None)
+
+        world = play_scripts(story, stopped, members={"liar": withholders})
+        assert (len(only_job(world).rounds), paid(world).total()) == (1, 4)
+        return paid(world), only_job(world).settled.paid_micro
+
+    monkeypatch.setitem(liars.KINDS, "liar", LendsNothing)
+    late = {"status": "wall_clock", "log": b""}
+    with_files = list_payments(InputTree((), (), ()), lambda number: shuffled(number) | late)
+    assert with_files == list_payments(None, lambda number: late)

@@ -151,11 +151,13 @@ class _EachRequest(BatchRequest):
         own_jobs = set(CopyStore(batch).read_used_jobs().values()) if batch.exists() else set()
         with open_results(drafts, self._out) as saved:
             self.missing = saved.list_missing(is_forced=is_forced, own_jobs=own_jobs)
+            outdated = {drafts.names[place] for place in self.missing if saved.has_other_tree(place)}
         self._emptied &= {drafts.names[place] for place in self.missing}
         if not has_same_settings or (self._are_chains and is_forced):  # none of the earlier jobs is of any use
             return runs
         planned = plan_runs(batch, runs, set(self.missing), is_forced=is_forced)
-        return [fresh if fresh.digest in self._emptied else run for fresh, run in zip(runs, planned, strict=True)]
+        outdated |= self._emptied
+        return [fresh if fresh.digest in outdated else run for fresh, run in zip(runs, planned, strict=True)]
 
     def store(self, batch: Batch, runs: Sequence[BatchRun]) -> BatchOrder:
         confirm = find_confirm_terms(self._fitted, batch, is_forced=self.is_forced)

@@ -34,7 +34,7 @@ from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.large_files import FileContent, LargeContent, NodeSource, list_contents
 from quorate.client.results.remarks import describe_job_remarks, list_cures
 from quorate.client.results.result_files import SavedFile, describe_unreplaced, save_files
-from quorate.client.results.run_entries import list_entries
+from quorate.client.results.run_entries import list_entries, move_entries
 from quorate.client.results.unchecked_saving import SavedUnchecked, keep_timed_out, keep_unchecked
 from quorate.client.user_text.user_warnings import build_refutation_field
 from quorate.model.contracts.contract_call import CALL_OUTCOME
@@ -93,16 +93,16 @@ class Destination(NamedTuple):
         if len(parts) == 1:  # with another directory for the results, the inputs stay as they are
             entries = list_entries(parts[0], with_deleted=(self.folder or Path()).resolve() == Path.cwd())
         else:
-            entries = {f"{part.place}/{path}": entry for part in parts for path, entry in list_entries(part).items()}
+            moved = (move_entries(list_entries(part), str(part.place)) for part in parts)
+            entries = {path: entry for of_part in moved for path, entry in of_part.items()}
         saved = save_files(entries, self.folder, record.right_to_replace, record.is_expected, rules=rules)
         lost = [SavedFile(name, Path(name), "lost") for name in record.list_unaccepted_losses()]
         return [*(file._replace(is_copy=record.is_executed_notebook(file.path)) for file in saved), *lost]
 
     def find_save_error(self, saved: Sequence[SavedFile], job: str = "") -> errors.QuorateError | None:
         """Return the error for results that did not get their names. The steps of a project find them anyway."""
-        way = (
-            f"start {self.how_to_save_again}" if self.is_local else f"type {self.how_to_save_again} {job[:12]}".strip()
-        )
+        again = self.how_to_save_again
+        way = f"start {again}" if self.is_local else f"type {again} {job[:12]}".strip()
         return None if self.save else describe_unreplaced(saved, f"{way} --out NEW_DIRECTORY")
 
 

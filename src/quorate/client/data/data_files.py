@@ -15,6 +15,7 @@ from itertools import accumulate
 from quorate.crypto.data_sealing import DataCipher
 from quorate.crypto.digests import blob_digest, digest
 from quorate.errors import InvalidField, TooLarge, UnreadableFile
+from quorate.execute.trees.input_trees import list_empty_folders
 from quorate.model.job_parts.dataset import CHUNK_BYTES, DATA_BYTES_MAX, DataFile, chunk_count
 from quorate.model.runs.large_files import LocalFile
 from quorate.model.units import DIGEST_BYTES, Digest
@@ -32,6 +33,7 @@ class DataSource:
     def __init__(self, found: Sequence[LocalFile], origin: str, left_out: Sequence[str] = ()) -> None:
         self.origin = origin
         self.left_out = tuple(left_out)
+        self.empty_folders: tuple[str, ...] = ()
         self._found = found
         self._starts = [0, *accumulate(file.size_bytes for file in found)]
         self._digests: dict[int, Digest] = {}
@@ -88,7 +90,9 @@ def open_source(named: Named) -> DataSource:
     sieve = Sieve()
     found = listed((), [named], sieve) if origin.is_dir() else listed([named])
     files = [LocalFile(one.path, str(one.source), one.size_bytes, _size_and_time(one.source)[1]) for one in found]
-    return DataSource(files, str(origin), sieve.left_out)
+    source = DataSource(files, str(origin), sieve.left_out)
+    source.empty_folders = tuple(list_empty_folders(sieve.folders, (file.path for file in files)))
+    return source
 
 
 def _read_part(file: LocalFile, offset: int, size: int) -> bytes:

@@ -115,6 +115,7 @@ class DataSets:
         with contextlib.suppress(UnknownData, WrongKey):
             before = self._keyring.data(name)
         keys = await self._make_keys(source, None if fresh else before, progress)
+        keys = msgspec.structs.replace(keys, empty_folders=source.empty_folders)
         # Reserve space at the node first, so that the earlier set of this name is unchanged if the node is full.
         await self._api.ask(data_sets.hold_data, DataOrder(label=self._label(name), chunks=chunk_list(keys.data)))
         if keys != before:

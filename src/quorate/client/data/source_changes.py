@@ -35,8 +35,9 @@ def find_current_set(keyring: Keyring, name: str, allow: Collection[str] = ()) -
         way = f"to upload it again, type: quorate data add {quote_word(named)} --name {name}"
         fix = Fix("to use the earlier version, add ", Options(allow=[OLD_DATA]), f"; {way}")
         raise InvalidField(message, field="data", fix=fix)
-    if source.stamp != keys.stamp:  # so that the next job need not read the files
-        keyring.restamp_data(name, keys, msgspec.structs.replace(keys, stamp=source.stamp))
+    current = msgspec.structs.replace(keys, stamp=source.stamp, empty_folders=source.empty_folders)
+    if current != keys:  # with the new stamp, the next job need not read the files
+        keyring.restamp_data(name, keys, current)
     return keys.data
 
 

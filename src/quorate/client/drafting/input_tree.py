@@ -8,10 +8,9 @@ from collections.abc import Collection, Iterable, Mapping
 from pathlib import Path
 
 from quorate.errors import TooLarge
-from quorate.execute.trees.input_trees import arrange_inputs, list_with_parents
+from quorate.execute.trees.input_trees import arrange_inputs, list_empty_folders
 from quorate.files.job_paths import name_of
 from quorate.files.operating_system import IS_WINDOWS
-from quorate.model.runs.segments import list_folders_above
 from quorate.model.runs.workspace import FILES_MAX, PACKAGES, InputTree, RunFile, Symlink, is_link_target
 from quorate.scripts.excluded_files import Sieve
 
@@ -24,7 +23,7 @@ def describe_input_tree(
     paths += filter(sources.__contains__, large_paths)  # a stored data set has no modes
     executables = sorted(path for path in paths if is_executable(sources.get(path) or name_of(path)))
     links = (Symlink(path, target) for path, target in sorted(sieve.links.items()) if is_link_target(target))
-    folders = _list_empty(sieve.folders, (*paths, *large_paths))
+    folders = list_empty_folders(sieve.folders, (*paths, *large_paths))
     found = InputTree(tuple(executables), tuple(folders), tuple(links))
     if max(map(len, (found.executables, found.folders, found.symlinks))) > FILES_MAX:
         message = "the job has too many empty directories, links or executable files"
@@ -42,9 +41,3 @@ def is_executable(source: str | Path) -> bool:
 
 def add_executables(tree: InputTree, paths: Iterable[str]) -> InputTree:
     return InputTree(tuple(sorted({*tree.executables, *paths})), tree.folders, tree.symlinks)
-
-
-def _list_empty(folders: Collection[str], paths: Iterable[str]) -> list[str]:
-    filled = {parent for path in paths for parent in list_with_parents(path)}
-    filled.update(parent for path in folders for parent in list_folders_above(path))
-    return sorted(set(folders) - filled - {""})

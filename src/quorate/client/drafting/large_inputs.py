@@ -25,10 +25,12 @@ from quorate.scripts.steps.named_files import is_code
 
 
 class GivenData(NamedTuple):
-    """A job's read-only files: those in data `sets`, and `local_files` on this machine."""
+    """A job's read-only files: those in data `sets`, and `local_files` on this machine. `folders` are the
+    directories of both that may be empty."""
 
     sets: tuple[DataSet, ...]
     local_files: tuple[LocalFile, ...]
+    folders: tuple[str, ...] = ()
 
     @property
     def paths(self) -> list[str]:
@@ -46,6 +48,7 @@ def find_data(request: RunRequest) -> GivenData:
     names = keyring.data_names()
     sets: list[DataSet] = []
     paths: list[str] = []
+    empty: list[str] = []
     for one in request.data:
         if not isinstance(one, str):
             sets.append(one)
@@ -53,12 +56,13 @@ def find_data(request: RunRequest) -> GivenData:
             paths.append(one)
         else:
             sets.append(find_current_set(keyring, one, request.allow))
+            empty += keyring.data(one).empty_folders
     folders = [one for one in paths if job_files.placed(one)[1].is_dir()]
     found = job_files.listed([one for one in paths if one not in folders], folders, sieve := Sieve())
     sieve.tell(request.note)
     if paths and not any(file.size_bytes for file in found):
         raise InvalidField(f"{some(paths)} is empty", field="data", fix="pass a file or a directory that is not empty")
-    return GivenData(tuple(dict.fromkeys(sets)), tuple(map(_describe, found)))
+    return GivenData(tuple(dict.fromkeys(sets)), tuple(map(_describe, found)), (*empty, *sieve.folders))
 
 
 def split_large(

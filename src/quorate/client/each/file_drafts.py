@@ -31,7 +31,7 @@ from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.runs.large_files import LocalFile
 from quorate.model.runs.run_settings import SETTINGS_FILE, RunSettings
 from quorate.model.runs.step_array import ELEMENTS_FOLDER, PLACEHOLDER
-from quorate.model.runs.workspace import NO_WORKSPACE, PACKAGES, RunFile, RunInput, path_problem
+from quorate.model.runs.workspace import NO_WORKSPACE, PACKAGES, RUN_INPUT, RunFile, RunInput, path_problem
 from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import KIB
 from quorate.scripts.excluded_files import match_files
@@ -165,6 +165,17 @@ def digest_settings(draft: Draft) -> str:
             found += [starter.get(name) for name in ("environment", "home", "folders")]
             found += [starter.get("parts", {}).get(name) for name in ("zone", "native_zone")]
     return digest("draft", ascii(found).encode()).hex()
+
+
+def digest_trees(template: Draft, runs: Sequence[EachRun]) -> list[str]:
+    """Return for each run a digest of its inputs' modes, links and empty directories. A run's name omits them, because
+    stored names must not change. The digest is empty for runs without a tree, and for the stored terms of chains."""
+    has_workspace = template.input_media == RUN_INPUT and not template.segment
+    if not (has_workspace and (tree := decode(template.input, RunInput).workspace.tree)):
+        return [""] * len(runs)
+    shared = digest("draft", msgspec.msgpack.encode(tree))
+    modes = (bytes(is_executable(file.name) for file in run.files) for run in runs)
+    return [digest("draft", shared, own).hex()[:16] for own in modes]
 
 
 def _fill_path(words: Sequence[str], path: str) -> list[str]:

@@ -7,23 +7,26 @@ import os
 import time
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import cached_property, partial
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
 import msgspec
 
-from quorate.client.each.file_drafts import EachRun
+from quorate.client.draft import Draft
+from quorate.client.each.file_drafts import EachRun, digest_trees
 from quorate.client.functions.map_journal import Journal
+from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import list_contents, measure_content
-from quorate.client.results.result_files import SavedFile, save_files
-from quorate.client.results.run_entries import list_entries
+from quorate.client.results.result_files import OwnRules, SavedFile, describe_unreplaced, save_files
+from quorate.client.results.run_entries import list_entries, move_entries
 from quorate.client.results.tree_entries import Entry, hash_entry
 from quorate.client.results.unchecked import Unchecked
 from quorate.client.results.unchecked_saving import keep_unchecked
 from quorate.crypto.digests import blob_digest
 from quorate.errors import DiskFull, InvalidField, QuorateError, ReplaceFix, WorldError
-from quorate.execute.native.array_elements import PRINTED_FILE, move_path
+from quorate.execute.native.array_elements import PRINTED_FILE
 from quorate.files.disk_names import DiskNames
 from quorate.files.file_formatting import printable, some
 from quorate.files.operating_system import relative_path
@@ -46,6 +49,7 @@ class SavedRun(msgspec.Struct, frozen=True):
     whether it `skips_missing` files. Until a confirmed batch has ended, `provisional_job` names the result's job.
     While such a batch writes a result, `unfinished` has the SHA-256 of each file that it is about to write.
     `code` is the digest of what all runs of its command shared, and `inputs` has the absolute paths of its own files.
+    `tree` is the digest of its inputs' modes and links, which releases before 0.9.0 did not record.
     """
 
     part: str
@@ -59,6 +63,7 @@ class SavedRun(msgspec.Struct, frozen=True):
     unfinished: dict[str, str] = {}
     code: str = ""
     inputs: tuple[bytes, ...] = ()
+    tree: str = ""
 
 
 class Ending(NamedTuple):
@@ -73,6 +78,7 @@ class NamedRuns(Protocol):
     """The runs, with their digests and that of their settings, as `FileDrafts` has them."""
 
     runs: Sequence[EachRun]
+    template: Draft
     code: str
     settings: str
     packages: dict[int, str]
@@ -103,6 +109,21 @@ class FileResults:
         self._out = out
         self._journal = journal
 
+    @cached_property
+    def trees(self) -> list[str]:
+        return digest_trees(self._drafts.template, self._drafts.runs)
+
+    @cached_property
+    def _rules(self) -> OwnRules:
+        """Of the rules for a single job, those that say which inputs it had. A run's directory has no such file."""
+        is_sent = RunRecord(self._drafts.template.origin, ()).choose_save_rules(is_local=False).is_sent
+        return OwnRules(is_sent=is_sent, is_local=self._drafts.template.is_here)
+
+    def has_other_tree(self, place: int) -> bool:
+        """Return whether the run's saved result was made from inputs with other modes, links or empty directories."""
+        run = self._journal.earlier.get(self._drafts.runs[place].folder)
+        return bool(run and run.tree and self.trees[place] not in ("", run.tree))
+
     def list_missing(self, *, is_forced: bool, own_jobs: Container[str] = ()) -> list[int]:
         """Return the places of the runs that have no saved result, those with the largest files first.
 
@@ -115,6 +136,7 @@ class FileResults:
                 self._journal.add(msgspec.structs.replace(run, name=""))
             is_same = run.name == self._drafts.names[place] and run.settings in ("", self._drafts.settings)
             is_same &= run.packages == self._drafts.packages.get(place, "")
+            is_same &= not self.has_other_tree(place)
             is_same &= self._drafts.skips_missing or not run.skips_missing
             is_same &= not run.provisional_job or run.provisional_job in own_jobs
             if is_forced or not is_same or len(self._list_intact(run)) < len(run.files):
@@ -148,7 +170,7 @@ class FileResults:
     def save(self, place: int, element: Element, error: QuorateError | None, job: str, paid_micro: int) -> None:
         """Replace the earlier results of a file, except those that the user has changed. Raises a UserError."""
         folder = self._drafts.runs[place].folder
-        files = {move_path(path, folder): entry for path, entry in list_entries(element).items()}
+        files = move_entries(list_entries(element), folder)
         printed = f"{folder}/{PRINTED_FILE}"
         while printed in files:
             printed += ".stdout"
@@ -163,8 +185,11 @@ class FileResults:
             if _hash_saved(path := self._locate(folder) / name) == sha256:
                 path.unlink()
         fix = "make room there or pass --out another directory, and run the command again"
+        own = {file.local.path: file.name for file in self._drafts.runs[place].files}
+        rules = self._rules._replace(renamed_inputs=own)
         with ReplaceFix(DiskFull, InvalidField, fix=fix):
-            saved = save_files(files, self._out, before=lambda planned: self._record_plan(folder, files, planned))
+            saved = save_files(files, self._out, rules=rules, before=partial(self._record_plan, folder, files))
+        error = error or describe_unreplaced(saved, "run the command again with --out NEW_DIRECTORY")
         written = [file.place for file in saved if file.how != "withheld"]
         stamps = {relative_path(path, self._locate(folder)): _stamp(path) for path in written}
         # If a result could not be saved at its own path, the next command must repeat the run, unless the disk can
@@ -174,7 +199,7 @@ class FileResults:
         terms = (self._drafts.settings, self._drafts.packages.get(place, ""), self._drafts.skips_missing)
         run = SavedRun(folder, name, stamps, paid_micro, *terms, provisional_job=job if self.are_provisional else "")
         inputs = tuple(os.fsencode(os.path.abspath(file.name)) for file in self._drafts.runs[place].files)
-        run = msgspec.structs.replace(run, code=self._drafts.code, inputs=inputs)
+        run = msgspec.structs.replace(run, code=self._drafts.code, inputs=inputs, tree=self.trees[place])
         self._journal.add(run)
         if self.may_be_outvoted:  # this process may have to replace these files too
             self._journal.earlier[folder] = run

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from quorate import errors
 from quorate.client.blocking import Quorate
-from quorate.client.each.file_results import Ending
+from quorate.client.each.file_results import Ending, FileResults
 from quorate.client.each.pacing import Pacing
 from quorate.client.each.run_window import RunWindow
 from quorate.client.each.run_work import RunWork, StartedRuns
@@ -39,7 +39,9 @@ class JournalStore:
     def __init__(self, work: RunWork, journal: MapJournal, missing: Sequence[int], *, is_forced: bool) -> None:
         self.paid_micro = 0
         """What the jobs that this command has started have cost."""
+        assert isinstance(work.results, FileResults)
         self._work = work
+        self._results = work.results
         self._journal = journal
         self._missing = missing
         self._is_forced = is_forced
@@ -48,9 +50,12 @@ class JournalStore:
         if self._is_forced:
             self.forget(self._missing)
             return [], [Part([place]) for place in self._missing]
+        names = self._work.drafts.names
         by_key: dict[str, dict[int, JournalEntry]] = defaultdict(dict)
         for place in self._missing:
-            if (entry := self._journal.earlier.get(self._work.drafts.names[place])) and entry.key:
+            # Releases before 0.9.0 noted a job under the run's name alone.
+            entry = self._journal.earlier.get(self._name(place)) or self._journal.earlier.get(names[place])
+            if entry and entry.key and not (entry.part == names[place] and self._results.has_other_tree(place)):
                 by_key[entry.key][place] = entry
         keyring = keyring_of(home_folder())
         running = []
@@ -66,7 +71,7 @@ class JournalStore:
         return running, [Part([place]) for place in self._missing if place not in resumed]
 
     def record_key(self, part: Part, key: str) -> None:
-        names = (self._work.drafts.names[place] for place in part.places)
+        names = map(self._name, part.places)
         self._journal.add(*(JournalEntry(name, key, 0, element=element) for element, name in enumerate(names)))
 
     def record_job(self, started: StartedRuns) -> None:
@@ -85,7 +90,10 @@ class JournalStore:
         """Record nothing, because `FileResults` remembers the runs whose results it has saved."""
 
     def forget(self, places: Sequence[int]) -> None:
-        self._journal.add(*(JournalEntry(self._work.drafts.names[place], "", 0) for place in places))
+        self._journal.add(*(JournalEntry(self._name(place), "", 0) for place in places))
+
+    def _name(self, place: int) -> str:
+        return self._work.drafts.names[place] + self._results.trees[place]
 
 
 def run_here(work: RunWork, missing: Sequence[int], progress: MapProgress) -> None:
@@ -123,7 +131,7 @@ def run_away(
 
 def _may_end_otherwise(work: RunWork, ending: Ending) -> bool:
     """Return whether a failed run may end differently in a new job. Other failures are shown again for free."""
-    if not (ending.error and ending.element):
+    if not (ending.error and ending.element) or ending.error.field == "out":  # the latter has only not been saved
         return False
     program = work.drafts.template.program
     is_exact = kind_of(program).is_repeatable(program) and not program.may_split

@@ -25,6 +25,7 @@ from quorate.client.results.remarks import Remark, find_missing_file, split_off_
 from quorate.client.results.result import Result
 from quorate.client.results.result_files import SavedFile
 from quorate.client.results.tree_entries import describe_lost
+from quorate.client.results.unchecked import Unchecked
 from quorate.execute.kinds import kind_of
 from quorate.model.job import ARRAY_OUTPUT_BYTES_MAX, INPUT_BYTES_MAX
 from quorate.model.runs.output import LIMIT_REMARK
@@ -72,6 +73,8 @@ class RunResults(Protocol):
 
     def add_note(self, place: int, line: str) -> None: ...
 
+    def keep_unchecked(self, place: int, unchecked: Unchecked, job: str) -> None: ...
+
 
 class RunEndings:
     """Collects how runs have ended, for a batch that stores their results in another way than as files."""
@@ -87,6 +90,9 @@ class RunEndings:
 
     def add_note(self, place: int, line: str) -> None:
         self.notes.append(line)
+
+    def keep_unchecked(self, place: int, unchecked: Unchecked, job: str) -> None:
+        """Save nothing, because such a batch has no directory for it. `quorate result` saves it for the job."""
 
 
 @dataclass(frozen=True, eq=False, kw_only=True)

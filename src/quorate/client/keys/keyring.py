@@ -129,12 +129,14 @@ def pseudonym_keyring(home: Path, purpose: str) -> Keyring:
 
 class DataKeys(msgspec.Struct, frozen=True):
     """A data set with its key and its `source` path. `fingerprint` identifies the only content that the key may
-    seal. `stamp` is that of the source when it last had this content, and is empty if that is unknown."""
+    seal. `stamp` is that of the source when it last had this content, and is empty if that is unknown. A set has only
+    files, so each job is told of the source's `empty_folders`."""
 
     data: DataSet
     fingerprint: Hash
     source: str
     stamp: bytes = b""
+    empty_folders: tuple[str, ...] = ()
 
 
 def require_data_name(name: str) -> None:

@@ -12,8 +12,10 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from quorate.client.results.large_files import NO_SOURCE, LargeContent, LargeSource, ResultFiles, list_large_files
+from quorate.client.results.leg_trees import join_trees
 from quorate.client.results.unchecked import Unchecked
 from quorate.errors import InvalidField, JobFailed, MalformedBytes, TooLarge
+from quorate.execute.trees.result_trees import EMPTY_ENTRY, read_result_tree
 from quorate.guest.starter import RECORD
 from quorate.model.job import ELEMENTS_MAX, INPUT_BYTES_MAX
 from quorate.model.runs.large_files import LARGE_RESULTS_FILE
@@ -121,8 +123,13 @@ def element_of(
 def joined_legs(stopped: Output | ArrayOutcome, later: Output | ArrayOutcome) -> Output | ArrayOutcome:
     """Join the outcomes of a stopped job and of its continuation. Raises MalformedBytes if they do not match."""
     if isinstance(stopped, Output) and isinstance(later, Output):
-        files = {file.path: file for file in stopped.files if file.path != RESUME_FILE}
-        record = b"".join(file.content for file in (*stopped.files, *later.files) if file.path == RECORD)
+        records = [b"".join(file.content for file in leg.files if file.path == RECORD) for leg in (stopped, later)]
+        first, last = map(read_result_tree, records)
+        gone = {RESUME_FILE, *last.deleted, *last.links, *last.folders}
+        files = {file.path: file for file in stopped.files if file.path not in gone}
+        # Only the first tree of a record counts, so an empty one must be there too.
+        joined = join_trees(first, last, [file.path for file in later.files]).encode_entry()
+        record = (joined or (EMPTY_ENTRY if first != last else b"")) + b"".join(records)
         files |= {file.path: file for file in later.files} | ({RECORD: RunFile(RECORD, record)} if record else {})
         return replace(later, stdout=stopped.stdout + later.stdout, files=tuple(files[path] for path in sorted(files)))
     if isinstance(later, Output):

@@ -209,9 +209,10 @@ class Result:
             The paths of the files and links that were written.
 
         Raises:
-            InvalidField: The program left something that a result cannot contain. The rest has been saved.
+            InvalidField: The program left something that a result cannot contain, or a link to an input that is not in
+                `folder`. The rest has been saved.
         """
-        from quorate.client.results.result_files import save_files
+        from quorate.client.results.result_files import describe_dangling, save_files
         from quorate.client.results.run_entries import list_entries, list_lost
         from quorate.client.results.tree_entries import Folder, describe_lost
 
@@ -225,6 +226,8 @@ class Result:
         saved = save_files(entries, Path(folder))
         if LOST_FILES not in allow and (lost := list_lost(element)):
             raise describe_lost(lost)
+        if LOST_FILES not in allow and (error := describe_dangling(saved)):
+            raise error
         folders = {name_of(path) for path, entry in entries.items() if isinstance(entry, Folder)}
         return [file.place for file in saved if file.how != "withheld" and file.path not in folders]
 

@@ -47,6 +47,7 @@ __all__ = [
     "MayReplace",
     "OwnRules",
     "SavedFile",
+    "describe_dangling",
     "describe_folded",
     "describe_unreplaced",
     "require_folders",
@@ -82,8 +83,8 @@ def save_files(
             raise InvalidField(
                 "two files of the result have the same name", field="result", fix="let the program rename one"
             )
-        named = {name: files[path] for name, path in paths.items()}
-        planner = SavePlanner(named, out, rules)
+        planner = SavePlanner({name: files[path] for name, path in paths.items()}, out, rules)
+        named = planner.entries
         saved = planner.plan_all({name: partial(right, path) for name, path in paths.items()})
         unwritten = {
             file.place: _drop_mode(named[file.path]) for file in saved if _needs_writing(file, named[file.path])
@@ -134,7 +135,7 @@ def describe_unreplaced(saved: Sequence[SavedFile], again: str) -> InvalidField 
         fix = f"{again} to save all files; read them there, and copy them over"
         return InvalidField(printable(message), field="out", fix=fix)
     if not (kept := [file for file in saved if file.how == "beside" and not (file.is_folded or file.is_copy)]):
-        return _describe_undeleted([file.path for file in saved if file.how == "undeleted"])
+        return describe_dangling(saved) or _describe_undeleted([file.path for file in saved if file.how == "undeleted"])
     if all(file.is_protected for file in kept):
         cause = "which has changed since the job began, or which the job did not have"
     else:
@@ -142,6 +143,16 @@ def describe_unreplaced(saved: Sequence[SavedFile], again: str) -> InvalidField 
     paths = some([file.path for file in kept])
     message = f"the result is in {some([str(file.place) for file in kept])}, and did not replace {paths}, {cause}"
     return InvalidField(printable(message), field="out", fix="compare them, and give the right one that name")
+
+
+def describe_dangling(saved: Sequence[SavedFile]) -> InvalidField | None:
+    """Return the error for saved links to inputs of the job that cannot be found on this machine."""
+    if not (links := [file for file in saved if file.absent_input]):
+        return None
+    places = some([str(file.place) for file in links])
+    message = f"the result is saved, but {places} links to an input that is not there"
+    fix = f"put that input at {some(sorted({file.absent_input for file in links}))}"
+    return InvalidField(printable(message), field="out", fix=printable(fix))
 
 
 def _describe_undeleted(paths: Sequence[str]) -> InvalidField | None:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Collection, Mapping, Sequence
+from typing import TypeVar
 
 from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import hash_content, list_contents
@@ -19,6 +20,8 @@ from quorate.files.job_paths import name_of
 from quorate.model.runs.trap import RunStatus
 from quorate.model.runs.workspace import require_paths
 
+_Moved = TypeVar("_Moved", bound=Entry)
+
 
 def list_entries(element: Element, *, with_deleted: bool = False) -> dict[str, Entry]:
     """Return what a run has left, by path. Raises MalformedBytes for a tree that no honest provider returns.
@@ -30,7 +33,7 @@ def list_entries(element: Element, *, with_deleted: bool = False) -> dict[str, E
     if tree.is_unfinished:
         parts = (path.encode() + b"\0" + hash_content(content) for path, content in contents.items())
         folder = f"unfinished-{hashlib.sha256(b''.join(parts)).hexdigest()[:8]}"
-        return {move_path(path, folder): content for path, content in contents.items()}
+        return {**move_entries(contents, folder)}
     _require_valid([*contents, *tree.folders, *tree.links])
     if not all(find_destination(name_of(path), target) for path, target in tree.links.items()):
         raise MalformedBytes("a link of the result leads out of its directory", field="result")
@@ -39,10 +42,25 @@ def list_entries(element: Element, *, with_deleted: bool = False) -> dict[str, E
         path: WithMode(one, modes[path]) if path in modes else one for path, one in contents.items()
     }
     entries |= dict.fromkeys(tree.folders, Folder()) | {path: Link(target) for path, target in tree.links.items()}
+    written = {one for path in entries for one in list_with_parents(name_of(path))} if tree.links_to_inputs else set()
+    for path in tree.links.keys() & tree.links_to_inputs:
+        if (name := find_destination(name_of(path), tree.links[path])) and name not in written:
+            entries[path] = Link(tree.links[path], name)
     if with_deleted and element.ok:  # all inputs seem to be gone if a script has killed its starter
         _require_valid(tree.deleted)
         entries |= dict.fromkeys(_drop_colliding(tree.deleted, entries), Deleted())
     return entries
+
+
+def move_entries(entries: Mapping[str, _Moved], folder: str) -> dict[str, _Moved]:
+    """Return a run's entries as paths in `folder`, which stands for its working directory."""
+    names = {path: path if name_of(path).partition("/")[0] in (".", "..") else name_of(path) for path in entries}
+    moved = {move_path(names[path], folder): entry for path, entry in entries.items()}
+    if len(moved) < len(entries):
+        raise InvalidField(
+            "two files of the result have the same name", field="result", fix="let the program rename one"
+        )
+    return moved
 
 
 def is_stopped(element: Element) -> bool:

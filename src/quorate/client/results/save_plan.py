@@ -15,6 +15,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import cached_property
 from itertools import chain
 from pathlib import Path
+from types import MappingProxyType
 from typing import Literal, NamedTuple, TypeAlias
 
 from quorate.client.results.large_files import (
@@ -26,7 +27,7 @@ from quorate.errors import InvalidField
 from quorate.execute.trees.input_trees import find_destination
 from quorate.files.disk_names import LOOSEST, DiskNames, list_numbered
 from quorate.files.file_formatting import printable
-from quorate.files.operating_system import IS_WINDOWS, is_link
+from quorate.files.operating_system import IS_WINDOWS, is_link, relative_path
 from quorate.files.undo import BYTES_MAX as UNDO_BYTES_MAX
 
 _OF_TOOLS = re.compile(r"(^|/)(\.(?!\./)[^/]*|__pycache__)/")
@@ -61,7 +62,7 @@ class SavedFile(NamedTuple):
     kept even with `--out`, and `is_missed` that a later step could miss a withheld file. `difference` describes how a
     project's result differs from the file of the user's own run. `is_folded` means that the file is `beside` because
     the disk forbids its name, or ignores a difference between two names, such as their case. `is_copy` marks the
-    executed copy of a notebook.
+    executed copy of a notebook. A link was saved without a target if it has an `absent_input`, the place of that.
     """
 
     path: str
@@ -74,6 +75,7 @@ class SavedFile(NamedTuple):
     is_copy: bool = False
     leads_astray: bool = False
     is_missed: bool = False
+    absent_input: str = ""
 
 
 class OwnRules(NamedTuple):
@@ -85,7 +87,8 @@ class OwnRules(NamedTuple):
     `may_replace_here` returns whether a file that the plain program would replace is replaced without `out` too.
     With `is_local`, the user has run the program on this machine, so its code and hidden files are saved too. With
     `keeps_modes`, a file gets the mode of the user's file that it replaces. `is_sent` returns whether the job had the
-    user's file of this name, so that the result may delete it, or link to it.
+    user's file of this name, so that the result may delete it, or link to it. `renamed_inputs` has the user's file
+    for other names in the job.
     """
 
     is_own: Callable[[Path], bool] = lambda place: False
@@ -96,6 +99,7 @@ class OwnRules(NamedTuple):
     is_local: bool = False
     keeps_modes: bool = False
     is_sent: Callable[[str], bool] = lambda name: False
+    renamed_inputs: Mapping[str, str] = MappingProxyType({})
 
 
 def _is_worked_in(out: Path) -> bool:
@@ -108,10 +112,11 @@ class SavePlanner:
     """Decides where each of `files` goes, so that none overwrites another. Raises OSError or a UserError."""
 
     def __init__(self, files: Mapping[str, Entry], out: Path | None, rules: OwnRules) -> None:
-        self._files = files
         self._out = out
         self._root = out or Path()
         self._rules = rules
+        self._redirected = {path: link for path, entry in files.items() if (link := self._redirect(path, entry))}
+        self._files = self.entries = {**files, **self._redirected}
         self._names = DiskNames(self._root)
         self._is_guarded = out is None or _is_worked_in(out)
         written = {path for path, entry in files.items() if not isinstance(entry, Deleted)}
@@ -128,6 +133,20 @@ class SavePlanner:
         """The result's empty directories that the user has already."""
         self.doubted_files: set[Path] = set()
         """The files that get a backup whatever their size: deleted ones, and any that the program might have kept."""
+
+    def _redirect(self, path: str, entry: Entry) -> Link | None:
+        """Return a link to the user's own input in place of one to the job's, unless that would be the same link, or
+        would lead to files that the job did not have."""
+        if not (isinstance(entry, Link) and (name := entry.input_name)):
+            return None
+        source = Path(self._rules.renamed_inputs.get(name, name))
+        found = [one.as_posix() for one in _list_files(source)] if source.exists() else []
+        is_input = name in self._rules.renamed_inputs or all(map(self._rules.is_sent, found or [name]))
+        folder = os.path.realpath((self._root / path).parent)
+        wanted = os.path.join(os.path.realpath(source.parent), source.name)
+        if not (is_input and source.exists()) or os.path.normpath(os.path.join(folder, entry.target)) == wanted:
+            return None
+        return Link(relative_path(wanted, folder))
 
     def _may_run(self, path: str) -> bool:
         """Return whether the user's tools could run this entry, or something below it, without being asked."""
@@ -148,6 +167,8 @@ class SavePlanner:
 
     def _leads_astray(self, path: str, link: Link) -> bool:
         """Return whether a link must not be made, because of what is or may come at its target."""
+        if path in self._redirected:
+            return False
         destination = find_destination(path, link.target)
         if destination is None or self._names.fit(destination) != destination:
             return True
@@ -156,7 +177,7 @@ class SavePlanner:
         place = self._root / destination
         if not os.path.lexists(place):  # the next program that writes to the link would create this file
             return self._is_auto_run(destination)
-        found = (one for one in place.rglob("*") if is_link(one) or not one.is_dir()) if place.is_dir() else [place]
+        found = _list_files(place)
         return not all(map(self._is_known_to_job, found))
 
     def _is_known_to_job(self, place: Path) -> bool:
@@ -181,10 +202,17 @@ class SavePlanner:
         planned = []
         for path in sorted(rights, key=lambda path: {Link: 1, Deleted: 2}.get(type(self._files[path]), 0)):
             if file := self._plan(path, rights[path]):
-                planned.append(file)
+                planned.append(file._replace(absent_input=self._find_absent_input(file)))
                 self._replaced.update([path] if file.how == "replaced" else [])
                 self._is_incomplete |= file.how == "withheld"
         return planned
+
+    def _find_absent_input(self, file: SavedFile) -> str:
+        link = self._files[file.path]
+        if not (isinstance(link, Link) and link.input_name) or file.how == "withheld":
+            return ""
+        place = os.path.normpath(file.place.parent / link.target)
+        return "" if os.path.lexists(place) else place
 
     def _plan(self, path: str, right: Callable[[Path], MayReplace]) -> SavedFile | None:
         """Return where and how to save one entry, or None if there is nothing to do or to say about it.
@@ -266,6 +294,11 @@ class SavePlanner:
         return next(
             one for one in places if not os.path.lexists(one) or self._rules.is_own(one) or has_content(one, content)
         )
+
+
+def _list_files(place: Path) -> Iterable[Path]:
+    """Return the files and links that can be read through `place`."""
+    return (one for one in place.rglob("*") if is_link(one) or not one.is_dir()) if place.is_dir() else [place]
 
 
 def require_folders(root: Path, inner: Path, allow_link: Callable[[Path], None] | None) -> None:

@@ -23,7 +23,10 @@ class WithMode:
 
 @dataclass(frozen=True)
 class Link:
+    """`input_name` is the name in the job of the input to which the link leads, if the result does not have that."""
+
     target: str
+    input_name: str = ""
 
 
 @dataclass(frozen=True)

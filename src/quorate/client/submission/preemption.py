@@ -12,13 +12,12 @@ import dataclasses
 from collections.abc import Awaitable, Callable
 from typing import Protocol
 
-from msgspec.structs import replace
-
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted
 from quorate.client.hooks.job_hook import OnSubmitted, RunsJobs
 from quorate.client.keys.sealed_arguments import read_run_input
-from quorate.client.results.array_elements import Element, packed, with_workspace
+from quorate.client.results.array_elements import packed, with_workspace
+from quorate.client.results.leg_trees import apply_leg
 from quorate.client.results.result import Result
 from quorate.errors import (
     CohortTooLarge,
@@ -30,9 +29,10 @@ from quorate.errors import (
     UnaffordableJob,
     cause_and_fix,
 )
+from quorate.execute.trees.result_trees import read_result_tree
 from quorate.model.buying import STOPPABLE
 from quorate.model.runs.trap import RunStatus
-from quorate.model.runs.workspace import RUN_INPUT, RunFile
+from quorate.model.runs.workspace import RUN_INPUT
 from quorate.model.units import MicroCredits
 
 FRESH_STARTS_MAX = 5
@@ -140,7 +140,7 @@ def continued(draft: Draft, leg: Result) -> Draft:
     workspace = given.workspace
     if draft.elements == 1:
         has_files = True
-        workspace = replace(workspace, files=_merge_files(workspace.files, parts[0]))
+        workspace = apply_leg(workspace, parts[0].files, read_result_tree(parts[0].record))
     return dataclasses.replace(
         draft,
         input=with_workspace(items, workspace, given.arguments) if has_files else items.content,
@@ -148,8 +148,3 @@ def continued(draft: Draft, leg: Result) -> Draft:
         elements=items.elements,
         continues=leg.job,
     )
-
-
-def _merge_files(files: tuple[RunFile, ...], part: Element) -> tuple[RunFile, ...]:
-    contents = {file.path: file.content for file in files} | dict(part.files)
-    return tuple(RunFile(path, contents[path]) for path in sorted(contents))

@@ -54,6 +54,12 @@ def list_with_parents(path: str) -> tuple[str, ...]:
     return (path, *list_folders_above(path))
 
 
+def list_empty_folders(folders: Collection[str], paths: Iterable[str]) -> list[str]:
+    filled = {parent for path in paths for parent in list_with_parents(path)}
+    filled.update(parent for path in folders for parent in list_folders_above(path))
+    return sorted(set(folders) - filled - {""})
+
+
 def arrange_inputs(tree: InputTree, files: Collection[RunFile], large_paths: Iterable[str]) -> ArrangedInputs:
     """Return what a run gets. No file or directory lies at or below a link, so none is written through one."""
     contents: dict[str, bytes | None] = {file.path: file.content for file in files} | dict.fromkeys(large_paths)

@@ -20,6 +20,7 @@ from quorate.model.runs.vote_patterns import VotePatterns
 from quorate.model.runs.workspace import FILES_MAX, FilePath, FilePaths, InputTree, path_problem
 
 RECORD_KIND = "tree"
+EMPTY_ENTRY = b"tree\0{}\0"
 LOST_MAX = 10
 LOST_CHARACTERS_MAX = 200
 _OF_QUORATE = re.compile(
@@ -32,6 +33,7 @@ _OF_QUORATE = re.compile(
 class ResultTree(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
     """`executables` are the result's files with the executable bit, and `plain` the inputs that have lost it. `folders`
     are the new empty directories, `links` has the target of each new link, and `deleted` the inputs that are gone.
+    The `links_to_inputs` lead to what the job was sent, which is not in a directory that has only the result.
     `lost` names some of what cannot return. A run that `is_unfinished` was stopped at a limit. With `is_unchecked`, all
     that such a run has left is in the part that no vote covers."""
 
@@ -41,6 +43,7 @@ class ResultTree(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown
     links: Annotated[dict[FilePath, FilePath], msgspec.Meta(max_length=FILES_MAX)] = {}
     deleted: FilePaths = ()
     lost: Annotated[tuple[FilePath, ...], msgspec.Meta(max_length=LOST_MAX)] = ()
+    links_to_inputs: FilePaths = ()
     is_unfinished: bool = False
     is_unchecked: bool = False
 
@@ -83,15 +86,18 @@ def describe_result_tree(
     targets = {path: _make_relative(path, left.targets[path], folder) for path in left.targets.keys() - unchanged}
     links = {path: targets[path] for path in sorted(targets) if _can_return(path, targets[path])}
     folders = {path for path in left.folders if not _OF_QUORATE.match(path)}.difference(given.folders)
-    unfit = {path for path in folders if path_problem(path) or name_of(path).partition("/")[0] == ".."}
+    unfit = set(filter(path_problem, folders))
     lost = sorted({*left.others, *unfit, *(targets.keys() - links.keys())})
     deleted = {path for path in left.missing if not _OF_QUORATE.match(path)}.difference(left.modes, targets, folders)
+    remaining = {*inputs, *given.folders} - deleted if links else ()
+    sent = {one for path in remaining for one in list_with_parents(name_of(path))}
     tree = ResultTree(
         executables=tuple(sorted(path for path, is_executable in left.modes.items() if is_executable)),
         plain=tuple(sorted({path for path in given.executables if left.modes.get(path) is False})),
         folders=tuple(sorted(folders - unfit)),
         links=links,
         deleted=tuple(sorted(deleted)),
+        links_to_inputs=tuple(path for path in links if find_destination(name_of(path), links[path]) in sent),
         lost=tuple(path.encode(errors="backslashreplace").decode()[:LOST_CHARACTERS_MAX] for path in lost[:LOST_MAX]),
     )
     return _keep_voted(tree, vote_on, inputs, left.modes) if vote_on else tree
@@ -131,4 +137,5 @@ def _keep_voted(
     present = {parent for path in paths for parent in list_with_parents(name_of(path))}
     links = {path: tree.links[path] for path in voted_links}
     links = {path: target for path, target in links.items() if find_destination(name_of(path), target) in present}
-    return ResultTree(select(tree.executables), select(tree.plain), folders, links, select(tree.deleted))
+    voted = ResultTree(select(tree.executables), select(tree.plain), folders, links, select(tree.deleted))
+    return msgspec.structs.replace(voted, links_to_inputs=tuple(filter(links.__contains__, tree.links_to_inputs)))

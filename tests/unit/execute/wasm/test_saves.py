@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from tests.support.programs.guests import SPIN, turns
 from tests.support.programs.pools import worker_pools
 from tests.support.programs.runtimes import needs_runtime, runtime_pool
-from tests.support.programs.wasi_guest import CallingGuest
+from tests.support.programs.wasi_guest import ROOT, CallingGuest
 
 from quorate.crypto.digests import blob_digest
 from quorate.execute.arrays import Arrays
@@ -17,13 +17,15 @@ from quorate.execute.engine import COMMAND, Batch, Limits, Saves, Task
 from quorate.execute.frames import Saved
 from quorate.execute.runtimes.published import SCRIPT_ENTRY
 from quorate.execute.shared_memory_buffer import SharedBuffer, new_shared_buffer
+from quorate.execute.trees.result_trees import ResultTree, read_result_tree
 from quorate.execute.wasm.wasi.abi import Errno, Right
 from quorate.execute.wasm.wasi.paths import TRUNCATE
 from quorate.execute.wasm.wasmtime_engine import wat_to_wasm
 from quorate.execute.worker import SaveSender
+from quorate.guest.starter import RECORD
 from quorate.model.program import GIVEN
 from quorate.model.runs.trap import RunStatus
-from quorate.model.runs.workspace import NO_WORKSPACE, RESUME_FILE, RunFile
+from quorate.model.runs.workspace import NO_WORKSPACE, RESUME_FILE, InputTree, RunFile
 from quorate.model.units import MIB
 
 STDOUT = 1
@@ -66,6 +68,15 @@ def test_a_save_has_the_output_and_the_files_of_its_moment() -> None:
     assert (end.status, end.output) == (RunStatus.STOPPED, b"first\n")
     assert end.files == (RunFile(RESUME_FILE, b"step 1"), RunFile("part.txt", b"half"))
     assert guest.files() == {"part.txt": b"half"}, "a run that ends returns no save"
+
+
+def test_a_save_has_the_tree_of_its_moment() -> None:
+    guest, _, sent = stoppable(files={"in": b""}, tree=InputTree((), (), ()))
+    guest.call("path_create_directory", ROOT, "none")
+    guest.call("path_unlink_file", ROOT, "in")
+    guest.save("resume", b"1")
+    record = next(file.content for file in sent[0].end.files if file.path == RECORD)
+    assert read_result_tree(record) == ResultTree(folders=("none",), deleted=("in",))
 
 
 def test_a_flood_of_saves_stays_in_the_worker_but_the_one_after_the_notice_leaves() -> None:

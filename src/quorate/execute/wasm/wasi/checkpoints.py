@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Protocol
 
 from quorate.execute.engine import RunEnd, Task
-from quorate.execute.wasm.wasi.changed_files import changed_files
+from quorate.execute.wasm.wasi.changed_files import add_result_tree, changed_files, find_moved_folder
 from quorate.execute.wasm.wasi.meter import GuestStopped
 from quorate.execute.wasm.wasi.streams import GuestStreams
 from quorate.execute.wasm.wasi.tree import FileTree
@@ -33,7 +33,10 @@ def hand_out_save(taker: SaveTaker, task: Task, tree: FileTree, streams: GuestSt
     resume = tree.resume
     if not resume.size or not taker.wants_save():
         return
-    changed = [file for file in changed_files(tree, task, 0)[0] if file.path != RESUME_FILE]
+    left = changed_files(tree, task, 0)
+    if find_moved_folder(tree, task) in (None, tree.root):  # or else all inputs would seem to be deleted
+        left = add_result_tree(tree, task, left, 0)
+    changed = [file for file in left.files if file.path != RESUME_FILE]
     size, limits = len(streams.output) + files_bytes(changed) + len(RESUME_FILE) + resume.size, task.limits
     if size > limits.output_bytes:
         reason = f"/resume, output and new files have {size:,} bytes, and may have {limits.output_bytes:,}"
