@@ -118,6 +118,18 @@ def test_another_directory_for_the_results_leaves_the_inputs_alone(typed):
     assert describe("../out").items() >= {"res/none": None, "best": "res", "res/tool": ("echo hi\n", True)}.items()
 
 
+def test_a_link_to_an_input_leads_to_it_from_another_directory(typed):
+    write({"../far.txt": "far"})
+    typed("run --out ../out --container ../tool.tar --dir in -- sh -c 'ln -s in/draft.txt one; ln -s in/old all'")
+    assert describe("../out") == {"one": "../project/in/draft.txt", "all": "../project/in/old"}
+    error = typed("run --out ../out --container ../tool.tar --file ../far.txt -- ln -s far.txt f", is_refused=True).err
+    assert "put that input at ../out/far.txt" in " ".join(error.split())
+    shutil.copy("../far.txt", "../out")
+    typed("result --out ../out")
+    typed("run --container ../tool.tar --dir in --each ../far.txt -- sh -c 'ln -s {} own; ln -s in/v1.csv shared'")
+    assert [Path("elements/far", name).read_text() for name in ("own", "shared")] == ["far", "1"]
+
+
 @pytest.mark.parametrize(("command", "name"), [("ln -s /bin/sh shell", "shell"), ("mkdir /out; :>/out/t", "/out/t")])
 def test_what_cannot_return_fails_the_command_after_the_rest_is_saved(typed, command, name):
     line = f"--container ../tool.tar -- sh -c 'echo 1 > rest; {command}'"
@@ -160,6 +172,36 @@ def test_each_run_gets_its_mode_and_returns_its_tree(typed):
     assert describe(folder) == {"none": None, "v": ("", False), "latest": "v"}
 
 
+@pytest.mark.parametrize("command", ["run", "submit"])
+def test_a_changed_mode_or_link_repeats_a_finished_run(typed, network, command):
+    write({"own": "", "in/v2.csv": "1"})
+    script = "mkdir tmp; (readlink in/latest.csv; [ -x {} ] && echo x; echo) > tmp/seen"
+
+    def run():
+        before = len(network.client().list())
+        done = typed(f"{command} --json --container ../tool.tar --dir in --each own -- sh -c '{script}'")
+        if command == "submit":
+            typed(f"status {json.loads(done.out)['batch']} --watch")
+        return Path("elements/own/tmp/seen").read_text().split(), len(network.client().list()) - before
+
+    assert [run(), run()] == [(["v1.csv"], 1), (["v1.csv"], 0)]
+    Path("own").chmod(0o755)
+    assert run() == (["v1.csv", "x"], 1)
+    Path("in/latest.csv").unlink()
+    Path("in/latest.csv").symlink_to("v2.csv")
+    assert run() == (["v2.csv", "x"], 1)
+
+
+def test_code_that_each_run_generates_is_saved_or_fails_the_command(typed):
+    line = "--container ../tool.tar --each in/tool -- sh -c ': > made.py; : {}'"
+    assert "--out NEW_DIRECTORY" in " ".join(typed(f"run {line}", is_refused=True).err.split())
+    assert not Path("elements/tool/made.py").exists()
+    typed(f"run --out ../out {line}")
+    typed(f"run --here {line}")
+    assert Path("elements/tool/made.py").exists()
+    assert Path("../out/elements/tool/made.py").exists()
+
+
 def test_the_bundle_of_a_receipt_reruns_with_the_tree(typed):
     write({"job.sh": "[ -L in/latest.csv ] && [ -x in/tool ] && [ ! -x in/v1.csv ] && mkdir none"})
     typed("run --dir in job.sh")
@@ -179,3 +221,41 @@ def test_a_local_run_at_its_limit_keeps_its_checkpoint_apart(typed, limit, wait,
     write({"job.py": f"with open('state', 'w') as file: file.write('new')\nwhile True: {wait}", "state": "old"})
     assert typed(f"run --here {limit} job.py", is_refused=True).code == exit_code(error(""))
     assert [path.read_text() for path in (Path("state"), *Path().glob("unfinished-*/state"))] == ["old", "new"]
+
+
+CHECKPOINT = "--container ../tool.tar --repeatable -- sh -c 'cat /proc/uptime > state; echo epoch; %s'"
+
+
+@pytest.mark.parametrize(
+    ("options", "wait", "error"),
+    [
+        ("--run-seconds 2", "sleep 60", RunTimeout),
+        ("--run-seconds 2 --public --proof trust", "sleep 60", RunTimeout),
+        ("--fuel 3e8", "while :; do :; done", JobFailed),
+        ("--fuel 3e8 --vote-on state", "while :; do :; done", JobFailed),
+    ],
+)
+def test_a_sandbox_at_its_limit_returns_the_files_of_one_provider(typed, network, options, wait, error):
+    write({"state": "old"})
+    done = typed(f"run {options} {CHECKPOINT % wait}", is_refused=True)
+    (folder,) = Path().glob("unfinished-*")
+    assert (done.code, done.out, Path("state").read_text()) == (exit_code(error("")), "", "old")
+    assert f"one provider's, and unchecked, in {folder}/" in " ".join(done.err.split())
+    assert (folder / "stdout.txt").read_text() == "epoch\n"
+    assert (folder / "files/state").read_text() != "old"
+    typed("result --out ../again", is_refused=True)
+    assert describe(f"../again/{folder}") == describe(folder)
+    view = network.client().status(folder.name.removeprefix("unfinished-"))
+    assert (view.round, view.agreed) == (1, 3 if error is JobFailed else 0)  # a timeout is still no vote
+
+
+def test_each_run_at_its_time_limit_returns_its_files(typed):
+    typed(f"run --run-seconds 2 --each in/tool {CHECKPOINT % 'sleep 60; : {}'}", is_refused=True)
+    assert len([*Path("unchecked-elements").rglob("unfinished-*/files/state")]) == 1
+
+
+def test_providers_agree_on_the_files_of_a_module_without_fuel(typed):
+    write({"job.py": "with open('state', 'w') as file: file.write('new')\nwhile True: pass"})
+    done = typed("run --runtime python-small --fuel 2e9 job.py", is_refused=True)
+    assert "unchecked" not in done.err
+    assert [path.read_text() for path in Path().glob("unfinished-*/state")] == ["new"]

@@ -102,7 +102,7 @@ def test_a_deletion_that_could_lose_data_fails_instead(cause, monkeypatch):
     path = "shared/sent.csv" if cause == "link" else "sent.csv"
     Path("shared").symlink_to("private")
     if cause == "size":
-        monkeypatch.setattr("quorate.client.results.result_files.UNDO_BYTES_MAX", 3)
+        monkeypatch.setattr("quorate.client.results.save_plan.UNDO_BYTES_MAX", 3)
     _, error = save({".done/sent.csv": b"mine"} if cause == "withheld" else {}, deleted=(path,))
     assert f"{path} was not deleted" in error.message
     assert Path(path).read_text() == "mine"
@@ -115,4 +115,6 @@ def test_a_spot_check_compares_the_tree_but_not_the_files_of_its_own_unfinished_
     program = published()[0].program
     assert difference_of(program, run("success", {}, deleted=("sent.csv",)), run("success", {}))
     assert difference_of(program, run("success", {"a": b"lie"}, is_unfinished=True), run("success", {"a": b""}))
-    assert not difference_of(program, run("out_of_fuel", {}), run("out_of_fuel", {"a": b""}, is_unfinished=True))
+    known = run("out_of_fuel", {"a": b""}, is_unfinished=True)
+    assert not difference_of(program, run("out_of_fuel", {}, is_unchecked=True), known)
+    assert difference_of(program, run("out_of_fuel", {"a": b"lie"}, is_unfinished=True), known)

@@ -34,8 +34,8 @@ from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.large_files import FileContent, LargeContent, NodeSource, list_contents
 from quorate.client.results.remarks import describe_job_remarks, list_cures
 from quorate.client.results.result_files import SavedFile, describe_unreplaced, save_files
-from quorate.client.results.run_entries import list_entries
-from quorate.client.results.unchecked_saving import SavedUnchecked, keep_unchecked
+from quorate.client.results.run_entries import list_entries, move_entries
+from quorate.client.results.unchecked_saving import SavedUnchecked, keep_timed_out, keep_unchecked
 from quorate.client.user_text.user_warnings import build_refutation_field
 from quorate.model.contracts.contract_call import CALL_OUTCOME
 from quorate.model.job_parts.media_types import NPY, WAV
@@ -93,14 +93,16 @@ class Destination(NamedTuple):
         if len(parts) == 1:  # with another directory for the results, the inputs stay as they are
             entries = list_entries(parts[0], with_deleted=(self.folder or Path()).resolve() == Path.cwd())
         else:
-            entries = {f"{part.place}/{path}": entry for part in parts for path, entry in list_entries(part).items()}
+            moved = (move_entries(list_entries(part), str(part.place)) for part in parts)
+            entries = {path: entry for of_part in moved for path, entry in of_part.items()}
         saved = save_files(entries, self.folder, record.right_to_replace, record.is_expected, rules=rules)
         lost = [SavedFile(name, Path(name), "lost") for name in record.list_unaccepted_losses()]
         return [*(file._replace(is_copy=record.is_executed_notebook(file.path)) for file in saved), *lost]
 
     def find_save_error(self, saved: Sequence[SavedFile], job: str = "") -> errors.QuorateError | None:
         """Return the error for results that did not get their names. The steps of a project find them anyway."""
-        way = "run it again with" if self.is_local else f"type quorate result {job[:12]}".strip()
+        again = self.how_to_save_again
+        way = f"start {again}" if self.is_local else f"type {again} {job[:12]}".strip()
         return None if self.save else describe_unreplaced(saved, f"{way} --out NEW_DIRECTORY")
 
 
@@ -123,10 +125,18 @@ def require_no_terminal(media_type: str) -> None:
         )
 
 
-async def _fetch_result(client: Client, view: JobView) -> Result:
+async def save_timed_out(client: Client, job: str, where: Destination, error: errors.RunTimeout) -> None:
+    """Save what the job had written at its time limit, and say so in its `error`."""
+    if where.saves_files:
+        keep_timed_out(error, await client.unfinished(job), where.folder, "", job)
+
+
+async def _fetch_result(client: Client, view: JobView, where: Destination) -> Result:
     try:
         return await client.result(view.job)
     except errors.JobError as error:
+        if isinstance(error, errors.RunTimeout):
+            await save_timed_out(client, view.job, where, error)
         if view.detail.endswith(RunStatus.NATIVE_STACK_OVERFLOW):
             raise with_price(out_of_stack(), view) from None
         if view.ended and not view.has_result:
@@ -173,7 +183,7 @@ async def write_result(
     If the program failed, its error follows its output. `ran` is true if this command ran the job. `live` may already
     have printed a part of the output.
     """
-    found = await _fetch_result(client, view)
+    found = await _fetch_result(client, view, where)
     if print_value := products.result_printer(found):
         _refuse_out_for_shares(where)
         print_value(found, output)
