@@ -14,7 +14,7 @@ from quorate.client import job_forms
 from quorate.client.records import run_record_check
 from quorate.client.records.draft_origin import Origin
 from quorate.client.records.run_record_check import RunRecord
-from quorate.client.results import result_files
+from quorate.client.results import save_plan
 from quorate.client.results.array_elements import Element
 from quorate.client.results.result_files import describe_folded, save_files
 from quorate.client.teams.job_copies import write_files
@@ -59,7 +59,7 @@ def here(tmp_path, monkeypatch):
     """An empty working directory, two levels deep. On other systems, the rules of Windows are applied to it."""
     (folder := tmp_path / "x" / "y").mkdir(parents=True)
     monkeypatch.chdir(folder)
-    for module in (disk_names, result_files):
+    for module in (disk_names, save_plan):
         monkeypatch.setattr(module, "IS_WINDOWS", True)
     return folder
 

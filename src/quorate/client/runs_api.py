@@ -363,7 +363,7 @@ async def _with_result(client: Client, shown: RunResult, view: JobView, request:
     url, query = _url(request, view.job), f"?{SKIP}=yes" if request.query_params.get(SKIP) else ""
     is_voted = view.proof != DEFAULT_FOR_ONE and view.agreed > 1  # as in the SDKs, a random rerun is not a vote
     output = None
-    if result.unchecked:
+    if view.votes_on_files:
         warnings.append(SHOWN["named_files"])
     elif not lack:
         with suppress(UnicodeDecodeError):

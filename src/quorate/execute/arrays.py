@@ -9,10 +9,11 @@ stoppable array to stop (a notice, sent through `Saves`), it starts no further b
 from __future__ import annotations
 
 import asyncio
-from collections import deque
+from collections import Counter, deque
 
 import msgspec
 
+from quorate.crypto.run_seeds import branch_seed, has_own_seed
 from quorate.errors import InvalidField, QuorateError
 from quorate.execute.engine import REPEAT_TIME_FACTOR, Batch, Engine, Execution, Glimpse, RunEnd, Saves, Task
 from quorate.model.job import ELEMENT_FUEL_MIN
@@ -72,6 +73,18 @@ class Arrays:
         return True
 
 
+def _count_repeats(task: Batch) -> list[int]:
+    """Return for each element how many earlier ones have its input, and would therefore draw its random numbers."""
+    if not has_own_seed(task.workspace):  # the jobs of earlier protocols keep their results
+        return [0] * len(task.inputs)
+    seen: Counter[bytes] = Counter()
+    repeats = []
+    for item in task.inputs:
+        repeats.append(seen[item])
+        seen[item] += 1
+    return repeats
+
+
 class _Array:
     """One running array."""
 
@@ -81,6 +94,7 @@ class _Array:
         self._saves = task.saves or Saves()
         self._clock_ms = clock_ms
         self._pending = deque(range(len(task.inputs)))
+        self._repeats = _count_repeats(task)
         self._ends: dict[int, RunEnd] = {}
         self._batch_max = BATCH_ELEMENTS
         self._batches: set[bytes] = set()
@@ -163,6 +177,9 @@ class _Array:
         inputs = tuple(self._task.inputs[index] for index in indexes)
         wait_ms = self._task.memory_wait_ms if self._number == 1 else 0  # later ones wait without limit
         batch = msgspec.structs.replace(self._task, id=name, inputs=inputs, limits=limits, memory_wait_ms=wait_ms)
+        if repeat := self._repeats[indexes[0]]:
+            workspace = branch_seed(batch.workspace, repeat.to_bytes(_NUMBER_BYTES))
+            batch = msgspec.structs.replace(batch, workspace=workspace)
         self._batches.add(name)
         try:
             return await self._engine.run(batch)
@@ -170,12 +187,15 @@ class _Array:
             self._batches.discard(name)
 
     def _take_batch(self) -> list[int]:
-        """Dequeue the next batch's indexes: up to `_batch_max` elements and BATCH_BYTES, but at least one element."""
+        """Dequeue the next batch's indexes: up to `_batch_max` elements and BATCH_BYTES, but at least one element.
+
+        They share a workspace, and so must have the same seed.
+        """
         indexes = [self._pending.popleft()]
         size = len(self._task.inputs[indexes[0]])
         while self._pending and len(indexes) < self._batch_max:
             size += len(self._task.inputs[self._pending[0]])
-            if size > BATCH_BYTES:
+            if size > BATCH_BYTES or self._repeats[self._pending[0]] != self._repeats[indexes[0]]:
                 break
             indexes.append(self._pending.popleft())
         return indexes

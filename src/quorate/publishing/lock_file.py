@@ -17,6 +17,7 @@ from typing import Annotated, Any, TypeAlias
 
 import msgspec
 
+from quorate.bundle.format import Sha256
 from quorate.errors import BadText, UnreadableFile
 from quorate.files.project_files import LOCK_FILE
 from quorate.files.replacement import open_replacement
@@ -35,7 +36,6 @@ ZONE_NAME = r"\A(?![/:]|.*\.\.)[\w+,.:<>/-]{0,100}\Z"
 """Matches a time zone name or a POSIX TZ rule, but no path that leaves the zoneinfo directory."""
 Name: TypeAlias = Annotated[str, msgspec.Meta(min_length=1, max_length=4096, pattern=r"\A[^\x00]*\Z")]
 
-Sha256: TypeAlias = Annotated[str, msgspec.Meta(pattern=r"\A[0-9a-f]{64}\Z")]
 ClockMs: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=CLOCK_MS_MAX)]
 
 

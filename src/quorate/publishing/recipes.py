@@ -48,10 +48,8 @@ _OF_DELIVERY = ("out", "exit_code", "disclose", *_DECISIONS)
 _RIVALS = {
     "hours": ("run_seconds",),
     "run_seconds": ("hours",),
-    "skip_missing": ("send_needed", "fetch", "fetch_private"),
+    "skip_missing": ("send_needed",),
     "send_needed": ("skip_missing",),
-    "fetch": ("skip_missing",),
-    "fetch_private": ("skip_missing",),
     "seeds": ("seed",),
 }
 """For a typed option, the saved ones that it replaces, because they cannot be used together."""

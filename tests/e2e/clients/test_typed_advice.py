@@ -105,6 +105,7 @@ CASES = {
         "cli/jobs/table_questions.py:add_command", OLD_ROWS, "quorate run --each-row t.csv a.py {name}", 1
     ),
     "run: unnamed data": Case(UNNAMED, READS, "quorate run --bundle ../b.zip a.py", 2),
+    "run: a download in a batch": Case(STORED, DOWNLOADS | {"in/x": ""}, f"{RUN} --away --each 'in/*' a.py", 2),
     "run: a download in a chain": Case(FETCH, DOWNLOADS, f"{RUN} --checkpoint-exit-code 85 a.py", 2),
     "run: a file, with a key": Case("", LOOKS, f"{RUN} --key $RANDOM$RANDOM a.py", 2),
     "submit: a file": Case(UNSENT, READS, f"{SUBMIT} a.py", 2),

@@ -1,7 +1,9 @@
 """Each job draws other random numbers, on which its providers still agree, unless the user names a seed."""
 
+import re
 import runpy
 import shlex
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
@@ -67,6 +69,14 @@ def test_only_a_named_seed_or_a_repeated_key_gives_the_same_numbers(typed, progr
     options = ("", "--public", key, "--seed 1", key, "--seed 1 --here")
     printed = [typed(f"run {option} {program}").out for option in options]
     assert (len(set(printed[:4])), printed[4:]) == (4, printed[2:4])
+
+
+@pytest.mark.parametrize("program", ["dice.wat", "--runtime python-small draw.py", "--here --runtime native draw.py"])
+def test_elements_with_equal_inputs_draw_other_numbers_that_a_named_seed_repeats(typed, program):
+    write({"lines": "a\nb\na\na\nb\n"})
+    with native_visible() if "native" in program else nullcontext():
+        first, again = (typed(f"run --seed 1 --array lines {program}").out for _ in range(2))
+    assert (len(set(re.findall(r"[-\w@]{16,36}", first))), again) == (5, first)
 
 
 def test_each_job_from_the_builder_has_its_own_seed_unless_it_is_named_or_repeated(typed):

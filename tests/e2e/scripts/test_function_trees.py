@@ -50,7 +50,7 @@ WAYS = {
     "parts": lambda function, names: function.options(parts=2).map(names),
     "shared": lambda function, names: function.options(shared_interpreter=True).map(names),
 }
-NATIVE_WAYS = ("one by one", "shared")
+NATIVE_WAYS = ("one by one", "chunks", "shared")
 CASES = [*(("python-small", way) for way in WAYS), *(("native", way) for way in NATIVE_WAYS)]
 
 
@@ -70,13 +70,14 @@ def list_tree():
 
 
 @pytest.mark.parametrize(("runtime", "way"), CASES)
-def test_directories_links_and_deletions_arrive(program, runtime, way, tmp_path):
+def test_directories_links_and_deletions_arrive(program, runtime, way, tmp_path, capsys):
     WAYS[way](program["take"].options(runtime=runtime), "abc")
     folders = dict.fromkeys(("inbox", "made", "made/empty", "made/empty/inner"), True)
     files = {"made/a": "first", "made/b": "second", "made/c": "third"}
     assert list_tree() == folders | files | {f"made/{name}.link": name for name in "abc"}
     kept = {path.read_bytes() for path in tmp_path.with_suffix(".cache").rglob("*") if path.is_file()}
     assert {b"first", b"second", b"third"} <= kept
+    assert "removed" not in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("way", NATIVE_WAYS)

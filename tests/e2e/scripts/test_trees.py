@@ -259,3 +259,22 @@ def test_providers_agree_on_the_files_of_a_module_without_fuel(typed):
     done = typed("run --runtime python-small --fuel 2e9 job.py", is_refused=True)
     assert "unchecked" not in done.err
     assert [path.read_text() for path in Path().glob("unfinished-*/state")] == ["new"]
+
+
+@pytest.mark.parametrize("program", ["--container ../tool.tar -- sh ", "", "--runtime python-small "])
+def test_a_data_set_has_its_empty_directories(typed, program):
+    write({"set/a": "1", "see.sh": "echo set/*", "see.py": "import glob\nprint(*sorted(glob.glob('set/*')))"})
+    Path("set/none").mkdir()
+    script = "see.py" if "python" in program else "see.sh"
+    sent = "--file see.sh" if "container" in program else ""
+    assert typed(f"run --data ./set {sent} {program}{script}").out == "set/a set/none\n"
+    typed("data add set --name stored")
+    shutil.rmtree("set")
+    assert typed(f"run --data stored {sent} {program}{script}").out == "set/a set/none\n"
+
+
+@pytest.mark.parametrize("runtime", ["python-small", "native"])
+def test_an_empty_directory_above_the_working_directory_returns(typed, runtime):
+    write({"job.py": "import os\nos.makedirs('../figures/none')"})
+    typed(f"run --here --runtime {runtime} --out ../out job.py")
+    assert [*describe("../out")] == ["outside", "outside/1", "outside/1/figures", "outside/1/figures/none"]

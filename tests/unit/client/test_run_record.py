@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import shutil
 from contextlib import nullcontext
@@ -11,11 +12,13 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from quorate.cli.jobs.result_output import Destination
 from quorate.client.drafting.unsent_files import RunAgain, send_unsent
 from quorate.client.records.draft_origin import Origin, Unsent
 from quorate.client.records.run_record_check import RunRecord
+from quorate.client.results import result_files
 from quorate.client.results.array_elements import Element
-from quorate.errors import BadScript, UnsentFiles
+from quorate.errors import BadScript, DiskFull, UnsentFiles
 from quorate.model.runs.workspace import NO_WORKSPACE
 from quorate.scripts.request import RunRequest
 
@@ -95,6 +98,17 @@ def test_a_locale_that_the_script_names_rejects_the_result(monkeypatch) -> None:
         require_complete("locales\0pt_BR\0", allowed=())
     require_complete("locales\0pt_BR\0", allowed=("c-locale",))
     require_complete("locales\0\0locales\0C.UTF-8\0", allowed=())
+
+
+@pytest.mark.parametrize(("job", "advice"), [("", "a new run with --out"), ("ab" * 32, "result abababababab --out")])
+def test_a_full_disk_does_not_lead_to_the_result_of_another_job(monkeypatch, job, advice):
+    def fail(*_):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    monkeypatch.setattr(result_files, "_write", fail)
+    parts = (Element(0, "success", 0, b"", {"sums.txt": b"1"}),)
+    with pytest.raises(DiskFull, match=advice):
+        Destination(is_local=not job).save_files(RunRecord(None, parts), parts, job)
 
 
 def test_a_file_that_the_user_lacks_too_is_not_missed() -> None:

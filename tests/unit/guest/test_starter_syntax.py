@@ -12,7 +12,8 @@ pytestmark = pytest.mark.slow
 
 
 OF_THE_PARENT = (
-    "chunk commands file_times journal listed_patterns native_zone r_startup root_names saved_files step_failures"
+    "chunk chunk_tree commands file_times journal listed_patterns native_zone r_startup root_names saved_files"
+    " step_failures"
 )
 """These run only in the process that waits for the steps, which has the Python of the edition."""
 CORE, MODULES, _ = plain_sources(True)

@@ -86,7 +86,7 @@ class Destination(NamedTuple):
         """The words before `--out` in advice on saving the files elsewhere. Nothing stores a local run's result."""
         return "a new run with" if self.is_local else "quorate result"
 
-    def save_files(self, record: RunRecord, parts: tuple[Element, ...]) -> list[SavedFile]:
+    def save_files(self, record: RunRecord, parts: tuple[Element, ...], job: str = "") -> list[SavedFile]:
         if self.save:
             return self.save(record, parts)
         rules = record.choose_save_rules(is_local=self.is_local)
@@ -95,7 +95,11 @@ class Destination(NamedTuple):
         else:
             moved = (move_entries(list_entries(part), str(part.place)) for part in parts)
             entries = {path: entry for of_part in moved for path, entry in of_part.items()}
-        saved = save_files(entries, self.folder, record.right_to_replace, record.is_expected, rules=rules)
+        # Without an id, `quorate result` gives the newest job, which may be another.
+        again = f"{self.how_to_save_again} {job[:12]}".strip()
+        fix = f"free some space, or save the files elsewhere: {again} --out NEW_DIRECTORY"
+        with errors.ReplaceFix(errors.InvalidField, errors.DiskFull, fields=("out",), fix=fix):
+            saved = save_files(entries, self.folder, record.right_to_replace, record.is_expected, rules=rules)
         lost = [SavedFile(name, Path(name), "lost") for name in record.list_unaccepted_losses()]
         return [*(file._replace(is_copy=record.is_executed_notebook(file.path)) for file in saved), *lost]
 
@@ -213,7 +217,8 @@ async def write_result(
     plaintext = stdout_of(parts)
     # Save the files before printing, because a reader such as `head` may close the pipe and end this command.
     notes = record.notes()  # take them before saving, or saved files would look like missing inputs
-    saved = await save_with_progress(files_of(parts), partial(where.save_files, record, parts), json=output.json)
+    save = partial(where.save_files, record, parts, view.job)
+    saved = await save_with_progress(files_of(parts), save, json=output.json)
     rest = keep_unchecked(found.unchecked, where.folder, "unchecked-", found.job) if found.unchecked else None
     if rest:
         facts["unchecked"] = rest.as_data()

@@ -146,6 +146,7 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
         request, sieve, writes = settle_files(request, runnable.steps, own, data.paths)
     named = () if runnable.steps else _arguments_in_folders(request)
     found = listed([*request.files, *named], request.folders, sieve)
+    sieve.folders += data.folders
     files, data = _read_given_files(request, runnable, data, found)
     request = replace(request, local_files=data.local_files, sources={file.path: file.source for file in found})
     if request.container:

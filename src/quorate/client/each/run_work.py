@@ -183,7 +183,10 @@ class RunWork:
         """Open a job's result. Raises a UserError if a script has lacked something."""
         runs = OpenedRuns(result, result.elements(), compute.element_logs(started.job))
         if started.draft.origin and started.draft.origin.script:
-            RunRecord(compute.origin_of(started.job), runs.elements, is_one_of_many=True).require_complete(None)
+            record = RunRecord(compute.origin_of(started.job), runs.elements, is_one_of_many=True)
+            # An earlier command may have started the job, before the user followed the advice to add --allow.
+            record.accept(started.draft.origin.list_allowed(), skips_missing=False)
+            record.require_complete(None)
         return runs
 
     def accept(self, compute: Quorate, started: StartedRuns, runs: OpenedRuns, *, has_budget: bool) -> list[Part]:

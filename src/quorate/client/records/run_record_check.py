@@ -382,8 +382,9 @@ class RunRecord:
             lines.append(ReaderNote(message, "the job's packages stood in for an environment that the script entered"))
         job = self._origin.job if self._origin else JobFolders()
         lost = self._sent - self._made  # tools such as Snakemake delete a result before rewriting it
-        if lost and len(self._parts) == 1 and self._parts[0].ok:
-            lost -= self._list_sent_from_here().intersection(read_result_tree(self._parts[0].record).deleted)
+        if lost and (in_python or len(self._parts) == 1):  # unlike an array, a map saves into one directory
+            deleted = (path for part in self._parts if part.ok for path in read_result_tree(part.record).deleted)
+            lost -= self._list_sent_from_here().intersection(deleted)
         if removed := [path for path in map(_relative, self._of("removed")) if job.path_of(path) in lost]:
             lines.append(
                 f"the script removed or renamed {some(removed)}, in the job only; on this machine that is not done"

@@ -19,6 +19,7 @@ from quorate.client.keys.sealed_arguments import read_run_input
 from quorate.client.results.array_elements import packed, with_workspace
 from quorate.client.results.leg_trees import apply_leg
 from quorate.client.results.result import Result
+from quorate.crypto.run_seeds import branch_seed, has_own_seed
 from quorate.errors import (
     CohortTooLarge,
     InvalidField,
@@ -141,6 +142,8 @@ def continued(draft: Draft, leg: Result) -> Draft:
     if draft.elements == 1:
         has_files = True
         workspace = apply_leg(workspace, parts[0].files, read_result_tree(parts[0].record))
+    elif has_own_seed(workspace) and len(set(given.inputs)) < draft.elements:
+        workspace = branch_seed(workspace, leg.job.encode())  # the new leg counts equal inputs from 0 again
     return dataclasses.replace(
         draft,
         input=with_workspace(items, workspace, given.arguments) if has_files else items.content,

@@ -15,7 +15,7 @@ from typing import NamedTuple
 import msgspec
 
 from quorate.crypto.digests import blob_digest, digest
-from quorate.crypto.segment_links import vary_seed
+from quorate.crypto.run_seeds import derive_run_seed
 from quorate.errors import DiskFull, InvalidField, QuorateError, QuotaReached
 from quorate.execute.containers.archive import FIELD, PROCESSORS
 from quorate.execute.containers.layers import DATE_S_MAX, PRELOAD, WORK
@@ -258,7 +258,7 @@ def container_command(task: ContainerTask, image: ImageUnpacked) -> JailCommand:
         message = f"the image has its own /{PRELOAD}, which Quorate needs to make the run repeatable"
         raise InvalidField(message, field=FIELD, fix="build the image without it")
     given = msgspec.msgpack.encode((command.argv, command.environment, command.stdin, command.files))
-    seed = vary_seed(digest("container random", task.digest, given), task.workspace)
+    seed = derive_run_seed(digest("container random", task.digest, given), task.workspace)
     return pinned(command, seed, SHIM_EDITIONS[task.version])
 
 

@@ -6,7 +6,7 @@ from __future__ import annotations
 import msgspec
 
 from quorate.crypto.digests import digest
-from quorate.crypto.segment_links import vary_seed
+from quorate.crypto.run_seeds import derive_run_seed
 from quorate.errors import InvalidField
 from quorate.execute.determinism.pinning import pinned
 from quorate.execute.engine import OUTPUT_BYTES_MAX, Task
@@ -84,7 +84,7 @@ def script_command(task: Task, mounts: tuple[JailMount, ...], starter_image: byt
 def _with_carried_starter(command: JailCommand, task: Task) -> JailCommand:
     # In edition 1 the job carries its starter. The seed omits the date, so a rerun tomorrow draws the same numbers.
     given = msgspec.msgpack.encode((command.argv, command.environment, command.stdin, command.files))
-    return pinned(command, vary_seed(digest("native random", task.digest, given), task.workspace))
+    return pinned(command, derive_run_seed(digest("native random", task.digest, given), task.workspace))
 
 
 def choose_disk_folder(task: Task, started_ms: int) -> str:
@@ -151,4 +151,4 @@ def _with_edition_starter(command: JailCommand, task: Task, edition: Edition, st
     )
     # The elements of an array differ only in their input, and they must not draw the same numbers.
     given = msgspec.msgpack.encode((task.args, task.stdin))
-    return pinned(command, vary_seed(digest("native random", settings.seed, given), workspace), edition.number)
+    return pinned(command, derive_run_seed(digest("native random", settings.seed, given), workspace), edition.number)

@@ -23,7 +23,7 @@ from quorate.model.serialization.codec import decode
 IMAGE = "/dev/job/starter"
 COMPILED_MODULES = (
     *("working_folder", "lookups", "native", "interpreter", "journal", "missed_packages", "static_findings"),
-    *("native_zone", "project", "data_links", "commands", "chunk", "chunk_template", "saved_files"),
+    *("native_zone", "project", "data_links", "commands", "chunk", "chunk_template", "chunk_tree", "saved_files"),
     *("unseeded_random", "secret_libraries", "for_random", "for_numpy_random", "for_locale", "for_socket"),
     *("handover", "variables", "processor_count", "file_times", "package_lookups"),
 )

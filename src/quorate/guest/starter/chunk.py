@@ -8,17 +8,17 @@ import os
 import select
 import sys
 from _blake2 import blake2b
-from stat import S_ISDIR, S_ISREG
+from stat import S_ISREG, S_IXUSR
 
-from . import DATA, JOURNAL, PACKAGES, ROOT, append, native, part, working_folder
+from . import JOURNAL, PACKAGES, RECORD, ROOT, append, native, part, working_folder
 from . import chunk_template as template
+from .chunk_tree import describe_tree
 from .saved_files import SavedFiles, content_of, entries, nameless_file
 
 FUEL_PER_CPU_MS = 5 * 10**6
 OUTPUT_BYTES_MAX = 64 << 20
 READ_BYTES = 65_536
 REPORT_BYTES = 4
-LEFT_OUT = b"left out of the result: %d links or pipes\n"
 
 
 def fork(patterns: "list[str]") -> int:
@@ -94,13 +94,11 @@ class _Chunk:
         if report[3] and not code:
             append("orphans", "")
         path, _, content = template.get(template.ANSWER).partition(b"\0")
-        files, left_out = self._files_left()
+        files = self._files_left()
         if files is None:
             return "output_limit", 0, b"", b"", {}
         if path:
             files[path.decode()] = content
-        if left_out:
-            log += LEFT_OUT % left_out
         return "nonzero_exit" if code else "success", code if code >= 0 else 128 - code, output, log, files
 
     def _watch(self) -> "tuple[bytes, bytes, bytes]":
@@ -126,13 +124,13 @@ class _Chunk:
             if native.processes() <= self._own_processes:
                 return
 
-    def _files_left(self) -> "tuple[dict[str, bytes] | None, int]":
+    def _files_left(self) -> "dict[str, bytes] | None":
         """Like `_collected`, with the record. Most calls change no file, and record nothing new."""
         journal = os.pread(self._journal, os.lseek(self._journal, 0, os.SEEK_END), 0)
         have_changed = self._files.have_changed()
         if not have_changed and journal in self._records:
             os.ftruncate(self._journal, 0)
-            return dict(self._records[journal]), 0
+            return dict(self._records[journal])
         child = os.fork()  # the starter can end a run only once
         if not child:
             native.bring_back(self._patterns)
@@ -140,28 +138,31 @@ class _Chunk:
             os._exit(0)
         if os.waitpid(child, 0)[1]:
             os._exit(1)
-        files, left_out = marshal.loads(template.get(template.ANSWER))
+        files: dict[str, bytes] | None = marshal.loads(template.get(template.ANSWER))
         self._restore()
         if not have_changed and files is not None:
             self._records[journal] = dict(files)
-        return files, left_out
+        return files
 
-    def _collected(self) -> "tuple[dict[str, bytes] | None, int]":
-        """The new and changed files, or None if they are too large; and how many entries cannot come back."""
-        files, left_out, room_bytes = {}, 0, self._output_bytes
-        for path, status in entries(ROOT):
-            name = path[len(ROOT) + 1 :]
+    def _collected(self) -> "dict[str, bytes] | None":
+        """The new and changed files, with their tree in the record, or None if they are too large."""
+        files, room_bytes = {}, self._output_bytes
+        left = {path[len(ROOT) + 1 :]: status for path, status in entries(ROOT) if path != ROOT}
+        for name, status in left.items():
             if not S_ISREG(status.st_mode):
-                left_out += not S_ISDIR(status.st_mode) and os.path.realpath(path) != DATA + name
                 continue
-            before = self._files.content(working_folder.place(name))
+            path, place = f"{ROOT}/{name}", working_folder.place(name)
+            before = self._files.content(place)
             if status.st_size > max(room_bytes, len(before or b"")):
-                return None, 0
+                return None
             os.chmod(path, 0o600)
-            if (content := content_of(path)) != before:
+            content = content_of(path)
+            if content != before or (status.st_mode ^ self._files.statuses[place].st_mode) & S_IXUSR:
                 files[name] = content
                 room_bytes -= len(content)
-        return files, left_out
+        if tree := describe_tree(self._files, left, files):
+            files[RECORD] = tree + files.get(RECORD, b"")
+        return files
 
     def _restore(self) -> None:
         os.ftruncate(template.ANSWER, 0)

@@ -144,7 +144,7 @@ on_load("utils", function(space) {
 # The job has got its packages before it started. An installer only checks that they are the ones that it names.
 refuse_installing <- function(what) record("refusal", paste0(
   "installs ", what, ", which the job does not have; fix: name it in renv.lock or under Remotes: in a file ",
-  "DESCRIPTION, or accept the result with --skip-missing"
+  "DESCRIPTION, or accept the result with --allow missing-packages"
 ))
 check_repositories <- function(repo, ...) {
   installed <- .packages(all.available = TRUE)

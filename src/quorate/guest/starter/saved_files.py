@@ -46,21 +46,21 @@ class SavedFiles:
         self._shim = shim
         self._store = nameless_file()
         shim.forget_files()
-        self._statuses = dict(entries(*_TOPS))
-        self._links = {path: os.readlink(path) for path, status in self._statuses.items() if S_ISLNK(status.st_mode)}
+        self.statuses = dict(entries(*_TOPS))
+        self.links = {path: os.readlink(path) for path, status in self.statuses.items() if S_ISLNK(status.st_mode)}
         self._offsets: dict[str, int] = {}
         with open(self._store, "wb", closefd=False) as store:
-            for path, status in self._statuses.items():
+            for path, status in self.statuses.items():
                 if S_ISREG(status.st_mode):
                     self._offsets[path] = store.tell()
                     store.write(content_of(path))
-        self._paths = os.fsencode("\0".join(self._statuses))
+        self._paths = os.fsencode("\0".join(self.statuses))
         self._stamps = self._stamps_now()
 
     def content(self, path: str) -> "bytes | None":
         if path not in self._offsets:
             return None
-        return os.pread(self._store, self._statuses[path].st_size, self._offsets[path])
+        return os.pread(self._store, self.statuses[path].st_size, self._offsets[path])
 
     def have_changed(self) -> bool:
         return self._stamps_now() != self._stamps
@@ -68,7 +68,7 @@ class SavedFiles:
     def restore(self) -> None:
         present, stamps = dict(entries(*_TOPS)), self._stamps_now()
         kept = set()
-        for place, (path, status) in enumerate(self._statuses.items()):
+        for place, (path, status) in enumerate(self.statuses.items()):
             stamp = slice(place * _STAMP_BYTES, (place + 1) * _STAMP_BYTES)
             is_folder = path in present and S_ISDIR(status.st_mode) and S_ISDIR(present[path].st_mode)
             if is_folder or (path in present and stamps[stamp] == self._stamps[stamp]):
@@ -76,7 +76,7 @@ class SavedFiles:
         for path, status in reversed(present.items()):
             if path not in kept:
                 (os.rmdir if S_ISDIR(status.st_mode) else os.remove)(path)
-        for path, status in self._statuses.items():
+        for path, status in self.statuses.items():
             if path not in kept:
                 self._make(path, status)
             if S_ISDIR(status.st_mode):
@@ -85,8 +85,8 @@ class SavedFiles:
         self._stamps = self._stamps_now()
 
     def _make(self, path: str, status: os.stat_result) -> None:
-        if path in self._links:
-            os.symlink(self._links[path], path)
+        if path in self.links:
+            os.symlink(self.links[path], path)
         elif S_ISDIR(status.st_mode):
             os.mkdir(path)
         elif (content := self.content(path)) is not None:
@@ -96,4 +96,4 @@ class SavedFiles:
             os.utime(path, ns=(status.st_atime_ns, status.st_mtime_ns))
 
     def _stamps_now(self) -> bytes:
-        return bytes(self._shim.stamps(self._paths, len(self._statuses)))
+        return bytes(self._shim.stamps(self._paths, len(self.statuses)))

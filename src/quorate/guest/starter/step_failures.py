@@ -17,7 +17,7 @@ _INSTALLERS = ("pip", "pip3", "conda", "mamba", "micromamba", "uv", "poetry", "p
 _R_KINDS = ("r", "r_markdown", "r_notebook")
 _PROBES_OF_R = ("timedatectl", "lscpu", "fc-list", "sysctl", "ldconfig", "lsb_release", "hostname", "free", "ps")
 """R and its packages ask these about the machine, and do without."""
-_SKIP = "or accept the result with --skip-missing"
+_SKIP = "or accept the result with --allow missing-packages"
 _SEND_DOWNLOAD = "download the file beforehand, and let the step read it"
 
 
@@ -32,7 +32,7 @@ def lack_of(kind: str, is_command: bool, entries: "list[tuple[str, str]]") -> st
     # The name of a host says more than the death that follows.
     for name, text in sorted(entries, key=lambda entry: (entry[0] == "K", entry)):
         if name == "K":
-            return f"needs the network in {text}, but a job has none; fix: {_SEND_DOWNLOAD}, {_SKIP}"
+            return f"needs the network in {text}, but a job has none; fix: {_SEND_DOWNLOAD}"
         if name == "refusal":
             return text
         if name == "kernel":

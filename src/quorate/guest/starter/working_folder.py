@@ -20,6 +20,7 @@ arrived: "set[str]" = set()
 of_system: "set[str]" = set()
 """What the native jail itself has in `/` and among the user's files."""
 temporary: "set[str]" = set()
+were_empty: "set[str]" = set()
 
 
 def place(path: str) -> str:
@@ -62,6 +63,7 @@ def enter(home: str, folders: "list[str]") -> None:
         os.makedirs(folder, exist_ok=True)
     tops.update("/".join(path.split("/")[: 2 + path.startswith("/tmp/")]) for path in (FOLDER, *made, *sent))
     tops.difference_update(("/", "/tmp"))
+    were_empty.update(folder for top in tops for folder in list_empty(top))
     if kept:
         part("system_files").begin(kept)
     if kept and IS_NATIVE:
@@ -75,11 +77,11 @@ def leave() -> "list[str]":
     os.chdir("/")
     move(FOLDER, ASIDE) if os.path.isdir(FOLDER) else os.mkdir(ASIDE)
     for top in sorted(filter(os.path.lexists, tops)):
-        for path in below(top):
+        for path in (*below(top), *(folder for folder in list_empty(top) if folder not in were_empty)):
             names = os.path.relpath(path, FOLDER).split("/")
             levels = names.count("..")
             is_cache = path not in sent and any(name[0] == "." for name in names[levels:])
-            if not is_cache and path not in of_system:
+            if not is_cache and names[levels:] and path not in of_system:
                 move(path, "/".join([ROOT + OUTSIDE, str(levels), *names[levels:]]))
         if os.path.lexists(top) and top not in of_system:
             move(top, f"{LEFT}/top{top}")
@@ -104,6 +106,14 @@ def below(path: str) -> "list[str]":
     if os.path.islink(path) or not os.path.isdir(path):
         return [path] if os.path.lexists(path) else []
     return [each for name in os.listdir(path) for each in below(f"{path}/{name}")]
+
+
+def list_empty(path: str) -> "list[str]":
+    """The empty folders at and below `path`, except those in the working folder."""
+    if path == FOLDER or FOLDER == "/" or os.path.islink(path) or not os.path.isdir(path):
+        return []
+    names = os.listdir(path)
+    return [each for name in names for each in list_empty(f"{path}/{name}")] if names else [path]
 
 
 def move(source: str, target: str) -> None:

@@ -7,7 +7,7 @@ from itertools import accumulate
 
 import blake3
 
-from quorate.crypto.segment_links import vary_seed
+from quorate.crypto.run_seeds import derive_run_seed
 from quorate.execute.engine import Task
 from quorate.execute.wasm.wasi.abi import CallRefused, Errno
 from quorate.execute.wasm.wasi.meter import NAME_FUEL, GuestStopped
@@ -86,4 +86,4 @@ def _derive_seed(session: WasiSession) -> bytes:
     for part in _charge_for(session, parts):
         hasher.update(len(part).to_bytes(8, "little"))
         hasher.update(part)
-    return vary_seed(hasher.digest(), task.workspace)
+    return derive_run_seed(hasher.digest(), task.workspace)
