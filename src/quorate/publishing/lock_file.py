@@ -69,12 +69,12 @@ class Entries(msgspec.Struct, forbid_unknown_fields=True):
 
     format: int | None = None
     time_zone: Annotated[str, msgspec.Meta(pattern=ZONE_NAME)] = ""
-    common_clock_ms: ClockMs = 0
     steps: list[Name] = []
     folder: dict[Name, Name] = {}
     packages: dict[Name, dict[str, Any]] = {}
     result: dict[Name, Result] = {}
     start: dict[Name, PublishedStart] = {}
+    common_clock_ms: ClockMs = 0
 
 
 def read_lock() -> list[Entries]:

@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import os
 import shlex
 import shutil
 import subprocess
@@ -14,6 +15,7 @@ from tests.support.programs.native import native_visible
 from tests.support.programs.projects import BUNDLE, keep_records_in, open_author, read_bundle, read_field
 from tests.support.programs.scripts import write
 from tests.support.terminal import cli_for
+from tests.support.verification.bundle_specimens import packed, with_result_tree
 
 import quorate
 
@@ -116,6 +118,17 @@ def test_four_providers_and_a_clone_get_the_bytes_of_this_machine(author, user, 
     keep_records_in(tmp_path / "other cache", monkeypatch)
     with contextlib.chdir("../clone"):
         assert (author.run("publish ../clone.zip").out, take_results()) == (printed, expected)
+
+
+def test_providers_return_the_tree_of_a_project_and_its_receipt_covers_that(author, user):
+    write({"a.sh": "mkdir plots; echo 'echo built' > tool; chmod +x tool", "b.sh": "./tool"})
+    author.run("run --save --out first a.sh --then b.sh")
+    said = json.loads(user("run --away --send-needed --replication 4 --json --out away").out)
+    assert (said["output"], os.listdir("away/plots"), os.access("away/tool", os.X_OK)) == ("built\n", [], True)
+    assert user(f"receipt {said['job']} --bundle {BUNDLE}").code == 0
+    author.require_same_rerun()
+    Path("../forged.zip").write_bytes(packed(with_result_tree(read_bundle())))
+    assert "a job with other outputs" in quorate.verify_bundle("../forged.zip").line
 
 
 def test_providers_do_not_get_an_old_result(author, user):

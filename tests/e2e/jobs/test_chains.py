@@ -88,6 +88,15 @@ def test_the_result_has_all_output_and_the_files_that_still_exist(typed, place):
     assert ("3 agreed" in done.err) == ("wall time" in done.err) == (not place)
 
 
+def test_the_results_of_an_edited_program_leave_those_of_a_batch_of_chains(typed):
+    for seeds in ("1-2", "1-1"):
+        write({"once.py": f"open('r.txt', 'w').write('{seeds}')"})
+        name = typed(f"submit {CHAIN} --seeds {seeds} once.py").out.strip()
+        typed(f"status {name} --watch")
+    assert [path.read_text() for path in Path("elements").glob("*/r.txt")] == ["1-1"]
+    assert [path.read_text() for path in Path(".outdated-elements").glob("*/2/r.txt")] == ["1-2"]
+
+
 def test_a_chain_outlives_its_feeder_and_the_users_files_and_pays_each_segment_once(typed, client):
     write({"last.txt": "4"})
     name = typed(f"submit {CHAIN} --name outlives --file last.txt count.py last.txt").out.strip()

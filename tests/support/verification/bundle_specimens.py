@@ -643,8 +643,14 @@ def cited_specimens():
     }
 
 
-def add_tree(recipe):
-    recipe["tree"] = {"executables": ["tool"], "folders": ["empty é"], "symlinks": [{"path": "new", "target": "old"}]}
+def add_tree(document):
+    document["tree"] = {"executables": ["tool"], "folders": ["empty é"], "symlinks": [{"path": "new", "target": "old"}]}
+
+
+def with_result_tree(files):
+    outcome = json.loads(files["outcome.json"])
+    add_tree(outcome)
+    return forged(files | {"outcome.json": json.dumps(outcome).encode()})
 
 
 START = {"seed": "2" * 64, "clock_ms": 1_900_000_000_000}
@@ -662,12 +668,14 @@ def seed_specimens():
         "withheld seeds in format 3": (with_withheld_output(with_seeds(withheld, 3)), "format 4"),
         "a tree in format 3": (with_seeds(add_tree, 3), "format 4"),
         "voted with another tree": (forged(reported(files_of("voted"), number=4), edit=add_tree), "other inputs"),
+        "a tree only in the result": (with_result_tree(with_seeds(later)), "inputs have none"),
         "only withheld seeds": (with_seeds(withheld), "but no file"),
         "too many seeds": (with_seeds(setting(later_starts=[START] * 1065)), "later_starts"),
         "voted with other later seeds": (forged(reported(files_of("voted"), number=4), edit=later), "other inputs"),
     }
     return {
         "later seeds": Specimen(packed(with_seeds(later)), "valid", signers=(STRANGER,)),
+        "trees": Specimen(packed(with_result_tree(with_seeds(add_tree))), "valid", signers=(STRANGER,)),
         "withheld seeds": Specimen(packed(with_withheld_output(with_seeds(withheld))), "valid", signers=(STRANGER,)),
         **{name: Specimen(packed(files), "invalid", said) for name, (files, said) in bad.items()},
     }

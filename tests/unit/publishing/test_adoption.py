@@ -19,7 +19,7 @@ from tests.support.verification.bundle_specimens import (
     signature_of,
 )
 
-from quorate.bundle.format import sha256_of
+from quorate.bundle.format import RecipeStart, sha256_of
 from quorate.bundle.verify import verify_bundle
 from quorate.errors import BadBundle, PolicyRefused, QuorateError, WrongKey
 from quorate.publishing.adoption import LocalProject, adopt_bundle, adopt_signature
@@ -146,9 +146,12 @@ def test_a_host_can_add_salts_but_cannot_replace_one():
     write_opening(Path("fetched.opening"), {"old.csv": "2" * 64}, {})
     with pytest.raises(WrongKey, match="has changed since the run began"):
         adopt(files_of("withheld"))
-    write_opening(Path("fetched.opening"), {"visits.csv": "2" * 64}, {"3" * 64: ("4" * 64,)})
+    write_opening(Path("fetched.opening"), {"visits.csv": "2" * 64}, {"3" * 64: (RecipeStart("4" * 64, 1),)})
     merged = read_opening(adopt(files_of("withheld")).opening)
-    assert (merged.salts, merged.seeds) == ({"old.csv": "1" * 64, "visits.csv": "2" * 64}, {"3" * 64: ("4" * 64,)})
+    assert (merged.salts, merged.starts) == (
+        {"old.csv": "1" * 64, "visits.csv": "2" * 64},
+        {"3" * 64: (RecipeStart("4" * 64, 1),)},
+    )
 
 
 def test_a_host_cannot_make_a_reader_sign_as_the_author():

@@ -64,26 +64,33 @@ def collect(connection: Connection, ticket: Ticket, code: int, out: Path | None,
         connection.fetch(needed, folder := Path(name))
         if messages.OWN_FILES in needed:  # first, or an interruption could leave results that look like inputs
             record.import_own_files((folder / messages.OWN_FILES).read_bytes())
-        _save({path: one for path, one in targets.items() if path in needed}, folder, results, ticket, record)
+        unsaved = _save({path: one for path, one in targets.items() if path in needed}, folder, results, ticket, record)
         for path in targets.keys() - needed.keys():
             set_executable(targets[path], results[path].is_executable)
-        unsaved = _save_tree((folder / messages.TREE).read_bytes(), ticket, out) if messages.TREE in needed else None
+        if messages.TREE in needed:
+            unsaved = _save_tree((folder / messages.TREE).read_bytes(), ticket, out) or unsaved
         ticket.is_collected = True  # set now, so that a new run can start if the user declines to publish
         ticket.save()
-        if unsaved:
-            raise unsaved
         if ticket.report:
             _save_report(folder / messages.REPORT, ticket, out, is_json=is_json)
-        if ticket.owes_bundle and not code:
-            return {"bundle": _publish(folder / messages.BUNDLE, ticket, is_json=is_json)}
-        if ticket.bundle and ticket.bundle_id and messages.SIGNATURE in needed:
-            from quorate.publishing.adoption import adopt_signature  # slow import
+        facts = _adopt_evidence(folder, ticket, code, is_json=is_json)
+    if unsaved and not code:
+        raise unsaved
+    return facts
 
-            adopt_signature(Path(ticket.bundle), ticket.bundle_id, (folder / messages.SIGNATURE).read_bytes())
-            if not is_json:
-                render.note_field("signed", f"{os.path.relpath(ticket.bundle)} has your signature of this result")
-            return {"added": "signature"}
-    return {}
+
+def _adopt_evidence(folder: Path, ticket: Ticket, code: int, *, is_json: bool) -> dict[str, Any]:
+    """Sign the fetched bundle, or add the fetched signature of a rerun. Return extra fields for --json."""
+    if ticket.owes_bundle and not code:
+        return {"bundle": _publish(folder / messages.BUNDLE, ticket, is_json=is_json)}
+    if not (ticket.bundle and ticket.bundle_id and (folder / messages.SIGNATURE).exists()):
+        return {}
+    from quorate.publishing.adoption import adopt_signature  # slow import
+
+    adopt_signature(Path(ticket.bundle), ticket.bundle_id, (folder / messages.SIGNATURE).read_bytes())
+    if not is_json:
+        render.note_field("signed", f"{os.path.relpath(ticket.bundle)} has your signature of this result")
+    return {"added": "signature"}
 
 
 def _save_report(fetched: Path, ticket: Ticket, out: Path | None, *, is_json: bool) -> None:
@@ -134,8 +141,9 @@ def _find_target(path: str, ticket: Ticket, out: Path | None) -> Path:
 
 def _save(
     targets: Mapping[str, Path], folder: Path, results: Mapping[str, FileEntry], ticket: Ticket, record: ProjectRecord
-) -> None:
-    """Save the fetched results. If a local file changed after it was sent, save its result under a numbered name."""
+) -> errors.InvalidField | None:
+    """Save the fetched results. If a local file changed after it was sent, save its result under a numbered name, and
+    return the error for that."""
     present = messages.describe_files({path: one for path, one in targets.items() if one.is_file()}, ticket.sent)
     replaceable = present.keys() - messages.list_changed(present, ticket.sent).keys()
     if ticket.is_collected:  # the files may be a later run's results, even if their bytes are unchanged
@@ -161,8 +169,9 @@ def _save(
         (folder / path).unlink()
         set_executable(place, results[path].is_executable)
         os.utime(place, ns=(results[path].modified_ns,) * 2)
-    if renamed:
-        render.note_field("note", f"you have changed files since the run began, so their results are {some(renamed)}")
+    message = f"you have changed files since the run began, so their results are {some(renamed)}"
+    fix = "compare them, and give the right ones those names"
+    return errors.InvalidField(message, field="out", fix=fix) if renamed else None
 
 
 def _save_tree(record: bytes, ticket: Ticket, out: Path | None) -> errors.InvalidField | None:

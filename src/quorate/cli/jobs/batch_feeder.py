@@ -114,6 +114,8 @@ def _open_work(batch: Batch, redraft: Callable[[], FileDrafts]) -> Iterator[RunW
     if order.checkpoint_exit_code:  # a chain that has begun needs none of the user's files, so they are read later
         chains = ChainDrafts(batch, redraft)
         with open_results(chains, out) as results:
+            if chains.code:  # earlier releases did not store it
+                results.move_outdated()
             yield ChainWork(chains, results, batch)
     else:
         with open_results(redraft(), out) as results:

@@ -125,6 +125,8 @@ class BatchOrder(msgspec.Struct, frozen=True, kw_only=True):
     """The names of the user's variables that a script must not look for. A later shell may have others."""
     guesses_entrypoint: bool = True
     """Whether 0.8.0 or an earlier release has stored the order. Those could skip the entry point of an image."""
+    code: str = ""
+    """The `code` of the runs' drafts. Chains go on without the user's files, from which it follows."""
 
     @property
     def kind(self) -> BatchKind:

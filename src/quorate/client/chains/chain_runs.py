@@ -165,7 +165,7 @@ class ChainDrafts:
         self.identity = self.template.program.digest
         self.names = [run.digest for run in runs]
         self.runs: Sequence[EachRun] = describe_stored_runs(batch) if order.kind.saves_elements else []
-        self.code = ""  # the results of chains are never taken for outdated
+        self.code = order.code
         self.settings = order.settings
         self.packages: dict[int, str] = {}
         self.skips_missing = rules.skips_missing(self.template)

@@ -10,6 +10,7 @@ from tests.support.programs.scripts import write
 from tests.support.verification.bundle_specimens import FROZEN, files_of, forged, packed, signature_of
 
 from quorate.bundle.verify import verify_bundle
+from quorate.cli import host_driver
 from quorate.cli.hosts import following, messages
 from quorate.cli.hosts.messages import FileEntry, Listing
 from quorate.cli.hosts.tickets import Ticket, find_ticket
@@ -49,13 +50,13 @@ def test_a_result_replaces_the_version_that_was_sent(ticket, hosted):
     assert find_ticket("on-1", None).is_collected
 
 
-def test_a_result_beside_an_edited_file_takes_no_name_that_is_in_use(ticket, hosted, capfd):
+def test_a_result_beside_an_edited_file_takes_no_name_that_is_in_use(ticket, hosted):
     end_run(hosted, {"project/mean.txt": "new", "project/mean.3.txt": "another result"})
     write({"mean.txt": "edited", "mean.1.txt": "notes"})
     os.symlink("absent", "mean.2.txt")
     for _ in range(2):
-        save(ticket)
-        assert "their results are mean.4.txt\n" in capfd.readouterr().err
+        with pytest.raises(InvalidField, match=r"their results are mean\.4\.txt"):
+            save(ticket)
     assert Path("mean.txt").read_text() == "edited"
     assert Path("mean.4.txt").read_text() == "new"
 
@@ -66,8 +67,25 @@ def test_a_second_collection_replaces_nothing(ticket, hosted):
     write({"mean.txt": "old"})
     following.show_status(ticket, watch=True, is_json=False)
     assert not os.path.exists("mean.1.txt")
-    save(ticket)
+    with pytest.raises(InvalidField, match=r"their results are mean\.1\.txt"):
+        save(ticket)
     assert Path("mean.txt").read_text() == "old"
+
+
+def test_modes_directories_links_and_deletions_come_back(ticket, hosted):
+    top = hosted.folder / "tree" / "project"
+    write({top / "tool": "true"})
+    (top / "tool").chmod(0o755)
+    (top / "plots").mkdir()
+    (top / "latest").symlink_to("tool")
+    for name in ("mean.txt", "fit.py"):
+        (top / name).unlink()
+    tree = host_driver._describe_tree([top / name for name in ("tool", "plots", "latest", "mean.txt", "fit.py")], top)
+    end_run(hosted, {messages.TREE: tree.encode_entry().decode()})
+    write({"fit.py": "edited"})
+    save(ticket)
+    assert (os.access("tool", os.X_OK), os.listdir("plots"), os.readlink("latest")) == (True, [], "tool")
+    assert (os.path.exists("mean.txt"), Path("fit.py").read_text()) == (False, "edited")
 
 
 def test_the_output_directory_of_a_rerun_is_overwritten(ticket, hosted, project):
