@@ -12,7 +12,7 @@ import pytest
 from tests.support.machines.slurm_lab import explain_missing, open_cluster
 from tests.support.networks.network import running
 from tests.support.programs.native import native_visible
-from tests.support.programs.projects import BUNDLE, keep_records_in, open_author, read_bundle, read_field
+from tests.support.programs.projects import BUNDLE, fix_clock, keep_records_in, open_author, read_bundle, read_field
 from tests.support.programs.scripts import write
 from tests.support.terminal import cli_for
 from tests.support.verification.bundle_specimens import packed, with_result_tree
@@ -92,10 +92,6 @@ def test_a_saved_option_that_cannot_be_used_does_not_stop_a_named_program(author
     done = author.publish("--allow unsent-variables a.py")
     assert (done.out, "only the seed and the clock" in done.err) == ("None\n", True)
     assert quorate.make_bundle("a.py", BUNDLE, allow=["unsent-variables"]).stdout == b"None\n"
-
-
-def fix_clock():
-    write({"quorate.toml": f"{Path('quorate.toml').read_text()}clock = 2020-01-01T00:00:00Z\n"})
 
 
 def test_four_providers_and_a_clone_get_the_bytes_of_this_machine(author, user, monkeypatch, tmp_path):

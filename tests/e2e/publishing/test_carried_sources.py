@@ -44,7 +44,7 @@ def test_a_reader_and_the_author_do_without_the_server(author, repositories):
     author.run("run --save a.R")
     assert "the sources of 1 package" in flatten(author.run(f"publish {BUNDLE}").err)
     assert read_bundle("sources/") == {"r-roost.tar.gz": original}
-    assert json.loads(read_bundle()["recipe.json"])["format"] == "quorate bundle 3"
+    assert json.loads(read_bundle()["recipe.json"])["format"] == "quorate bundle 4"
     shown = flatten(author.ask_reader("verify").out)
     assert "carried roost 0.7: the author's copies in sources/" in shown
     assert "built said to be from CRAN: roost 0.7" in shown

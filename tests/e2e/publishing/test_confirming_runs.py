@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
-from tests.support.programs.projects import BUNDLE, open_author, read_bundle, read_field
+from tests.support.programs.projects import BUNDLE, fix_clock, open_author, read_bundle, read_field
 from tests.support.programs.scripts import write
 
 from quorate.client.local import machine_limits
@@ -83,6 +83,7 @@ def test_a_stored_result_with_another_memory_limit_does_not_prevent_a_bundle(aut
 @pytest.mark.parametrize(("seed", "letters"), [("--seed 1", "abaa"), ("--seed 1", "abbc"), ("", "abaa"), ("", "abac")])
 def test_a_race_is_refused_even_if_two_runs_agree_and_memory_is_not_blamed(author, monkeypatch, seed, letters):
     write({"a.py": "print('varies')"})
+    fix_clock()
     vary_output(monkeypatch, letters)
     assert "memory" not in author.refuse(f"{seed} a.py", "in a second run").err.partition("error:")[2]
 

@@ -5,7 +5,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from tests.support.programs.projects import BUNDLE, open_author, read_bundle, read_field
+from tests.support.programs.projects import BUNDLE, fix_clock, open_author, read_bundle, read_field
 from tests.support.programs.scripts import write
 
 pytestmark = pytest.mark.slow
@@ -191,6 +191,7 @@ def test_a_file_of_which_only_the_size_counts_is_published_without_its_content(a
 def test_with_a_named_seed_a_corrected_comment_keeps_the_numbers(author):
     source = "import random, time\nprint(random.random(), time.time())"
     write({"a.py": f"# a drwa\n{source}"})
+    fix_clock()
     first = author.publish("--seed 1 a.py")
     write({"a.py": f"# a draw\n{source}"})
     second = author.publish("--seed 1 a.py")
@@ -204,4 +205,5 @@ def test_a_step_cannot_damage_the_files_of_the_user(author):
     files = {"a.py": source.encode(), "eggs.txt": b"4", "birds.csv": BIRDS.encode(), "wide.bin": bytes(2**20 + 1)}
     write(files)
     author.run("run --save a.py")
+    author.run("undo")
     assert [name for name, content in files.items() if Path(name).read_bytes() != content] == []

@@ -10,7 +10,7 @@ import tomllib
 from pathlib import Path
 
 import pytest
-from tests.support.programs.projects import open_author, read_bundle, read_field
+from tests.support.programs.projects import fix_clock, open_author, read_bundle, read_field
 from tests.support.programs.scripts import write
 
 from quorate.publishing import lock_file
@@ -207,6 +207,7 @@ def test_a_file_of_a_plain_run_that_agrees_with_the_result_is_kept_and_is_an_old
     write(
         {"a.py": f"import gzip\n{packs}", "b.py": "import glob; print(sorted(glob.glob('out/*')))", "names.txt": "a b"}
     )
+    fix_clock()
     own = gzip.compress(b"", mtime=1)
     Path("out").mkdir()
     for name in "ab":

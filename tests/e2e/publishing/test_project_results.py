@@ -111,7 +111,8 @@ def test_results_go_behind_a_link_only_with_the_permission_for_its_target(author
     refused = author.attempt("run --save study.py")
     assert (refused.code != 0, "--dir results" in read_field(refused, "note")) == (True, True)
     assert os.listdir("results") == []
-    assert "left out: latest" in author.run("run --dir results").err
+    author.run("run --dir results")
+    assert Path("latest").read_text() == "1"
     write({"study.py": "open('results/a.txt', 'w').write('2')"})
     author.run()
     assert Path("../disk/a.txt").read_text() == "2"

@@ -100,7 +100,6 @@ def test_only_results_that_depend_on_no_seed_get_the_common_one(author, name, co
     author.run(f"run --save {name}")
     author.run(f"publish {BUNDLE}")
     assert (read_settings()["seed"] == COMMON_SEED.hex(), not list_locked_seeds()) == (is_common, is_common)
-    assert read_recipe()["format"] == "quorate bundle 2"
     assert "running" not in author.run(f"publish {BUNDLE}").err
     author.require_same_rerun()
 

@@ -8,7 +8,15 @@ from pathlib import Path
 
 import pytest
 from tests.support.long_mode import FRESH, sample
-from tests.support.programs.projects import BUNDLE, keep_records_in, list_skipped, open_author, read_bundle, read_field
+from tests.support.programs.projects import (
+    BUNDLE,
+    fix_clock,
+    keep_records_in,
+    list_skipped,
+    open_author,
+    read_bundle,
+    read_field,
+)
 from tests.support.programs.scripts import write
 
 from quorate.execute.native.edition_starter import settings_of
@@ -135,7 +143,8 @@ def test_a_result_that_the_user_has_edited_is_never_replaced(author):
     write({"scaled.txt": "corrected by hand"})
     for count in ("3", "5", "6"):
         write({"nests/a.csv": count})
-        assert author.run().out.split()[-1] == count
+        done = author.attempt("run")
+        assert (done.out.split()[-1], done.code > 0) == (count, True)
         assert [Path(name).read_text() for name in ("total.txt", "scaled.txt")] == [count, "corrected by hand"]
     assert [path.read_text() for path in Path().glob("scaled.*.txt")] == ["6"]
 
@@ -220,6 +229,7 @@ def test_after_random_edits_skipping_gives_the_bytes_of_a_run_from_scratch(autho
     rng = random.Random(FRESH)
     write({step: draw_script(rng, number) for number, step in enumerate(STEPS)})
     write(dict.fromkeys(rng.sample(PLACES, 3), "1"))
+    fix_clock()
     author.run(SAVE.replace("--save", "--save --seed 0"))
     edits = []
     for number in range(sample(5, large=40)):

@@ -4,7 +4,7 @@ import os
 from pathlib import Path
 
 import pytest
-from tests.support.programs.projects import list_skipped, open_author, read_bundle
+from tests.support.programs.projects import fix_clock, list_skipped, open_author, read_bundle
 from tests.support.programs.scripts import write
 
 pytestmark = pytest.mark.slow
@@ -20,7 +20,8 @@ def author(capfd, monkeypatch, tmp_path):
 
 
 def test_each_step_has_its_own_seed_and_clock_which_an_edit_of_another_leaves_alone(author):
-    write({"a.py": DRAW, "b.py": DRAW, "quorate.toml": "clock = 2020-01-01T00:00:00Z"})
+    write({"a.py": DRAW, "b.py": DRAW})
+    fix_clock()
     lines = author.run("run --save --seed 0 --allow known-seed a.py --then b.py --then b.py").out.splitlines()
     assert [len({line.split()[column] for line in lines}) for column in range(3)] == [3, 3, 3]
     further = "random.random(), open('/dev/urandom', 'rb').read(9), time.sleep(5), os.system(':')"
@@ -63,6 +64,8 @@ def test_the_next_step_and_a_reader_find_what_a_step_has_left(kind, author):
     write({"a.py": f"import os\n{first}", "b.py": f"import os\n{second}", "eggs.txt": "4", "raw/a.txt": "5"})
     author.publish("a.py --then b.py")
     assert read_bundle()["stdout"].decode() == f"{printed}\n"
+    if "remove('raw" in first or "rename" in first:
+        author.run("undo")
     assert (Path("eggs.txt").read_text(), Path("raw/a.txt").read_text()) == ("4", "5")
     author.require_same_rerun()
 

@@ -82,6 +82,12 @@ def open_author(
         yield Author(capfd, monkeypatch, top)
 
 
+def fix_clock() -> None:
+    """Give every run of the project the same clock, for a test that compares the bytes of several."""
+    with open("quorate.toml", "a") as file:
+        file.write("clock = 2020-01-01T00:00:00Z\n")
+
+
 def read_bundle(prefix: str = "") -> dict[str, bytes]:
     """The files of the bundle whose names have this prefix, by the rest of their names."""
     with zipfile.ZipFile(BUNDLE) as archive:
