@@ -2983,6 +2983,7 @@ type Outcome struct {
 	Evidence   []MemberEvidence `json:"evidence"`
 	PaidMicro  int64            `json:"paid_micro"`
 	Settlement []byte           `json:"settlement"`
+	CpuMs      int64            `json:"cpu_ms"`
 }
 
 func (Outcome) ValueNoun() string { return "outcome" }
@@ -3884,7 +3885,9 @@ type RunSettings struct {
 	Observers        []string    `json:"observers"`
 	Findings         []string    `json:"findings"`
 	SkipsMissing     bool        `json:"skips_missing"`
+	HasRealClock     bool        `json:"has_real_clock"`
 	LaterStarts      []StepStart `json:"later_starts"`
+	Readings         []byte      `json:"readings"`
 }
 
 func (RunSettings) ValueNoun() string { return "run_settings" }
@@ -4574,8 +4577,9 @@ type Step struct {
 
 // The `seed` and the `clock_ms` with which one sandbox starts. Each follows from the job's if it is null or 0.
 type StepStart struct {
-	Seed    *Digest `json:"seed"`
-	ClockMs int64   `json:"clock_ms"`
+	Seed     *Digest `json:"seed"`
+	ClockMs  int64   `json:"clock_ms"`
+	Readings []byte  `json:"readings"`
 }
 
 // A member's notice that it will stop the job when the program next saves, and at the latest after `notice_ms`.

@@ -33,6 +33,8 @@ DATA_RANGE = "data-range"
 """With this word, the public plan of a job on secret shares has ranges and decimal places that follow from the data."""
 KNOWN_SEED = "known-seed"
 """With this word, numbers that should be secret may come from a seed that others know or can guess."""
+OLD_CLOCK = "old-clock"
+"""With this word, a project keeps the clock that an earlier release has saved in `quorate.toml`."""
 OLD_DATA = "old-data"
 """With this word, a job may read a data set whose files have changed since it was added."""
 UNSENT_VARIABLES = "unsent-variables"
@@ -49,6 +51,7 @@ SIMULATED_CLOCK = "simulated-clock"
 """With this word, a run counts although its result depends on a clock that leaves out the time of computing."""
 SCRIPT_WORDS = (
     KNOWN_SEED,
+    OLD_CLOCK,
     OLD_DATA,
     UNSENT_VARIABLES,
     NO_NETWORK,

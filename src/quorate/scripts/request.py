@@ -105,7 +105,7 @@ class RunRequest:
     sources: Mapping[str, Path] = field(default_factory=dict, repr=False)
     """The local path of each file from `files` and `folders`, by path in the job. `builder_of` sets this field."""
     has_tree: bool = True
-    """False for a chain or a bundle, whose inputs and result have only the content of files, like a project's."""
+    """False for a chain or a request to a data owner, whose inputs and result have only the content of files."""
     symlinks: Collection[str] = field(default=(), repr=False)
     """The paths that are symbolic links in the job too. `builder_of` sets this field."""
     each_files: Sequence[str] = field(default=(), repr=False)

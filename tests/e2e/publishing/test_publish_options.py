@@ -90,7 +90,7 @@ def test_every_option_has_a_case():
         assert "rerun" in source, place
 
 
-@covers("--withhold --disclose --file --out --force --new-clock --json --home --as")
+@covers("--withhold --disclose --file --out --force --json --home --as")
 def test_the_options_of_publish_itself(author, monkeypatch):
     source = """import time
 total = sum(int(open(name).read()) for name in ("private.txt", "../outer.txt", "old.txt"))
@@ -103,9 +103,9 @@ open("total.txt", "w").write(f"{total} {time.gmtime().tm_year > 2001}")
     options = "--withhold private.txt --disclose ../outer.txt --disclose total.txt --file ../outer.txt --out results"
     with monkeypatch.context() as environment:
         environment.setenv("QUORATE_AS", "")  # --as sets this variable, which would outlast a command in this process
-        json.loads(author.run(f"publish {BUNDLE} {options} --new-clock --json --home ../other --as pen").out)
+        json.loads(author.run(f"publish {BUNDLE} {options} --json --home ../other --as pen").out)
     assert (pseudonym / KEY_FILE).exists()
-    assert Path("results/total.txt").read_text() == "123 True"
+    assert Path("results/total.txt").read_text() == "123 False"
     assert b"100" not in read_bundle().values()
     rerun_with_private_file(author)
     Path(BUNDLE).unlink()  # the pseudonym has signed it, so the author may not replace it

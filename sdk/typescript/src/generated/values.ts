@@ -3320,6 +3320,7 @@ export interface Outcome {
   readonly evidence: ReadonlyArray<MemberEvidence>;
   readonly paid_micro: bigint;
   readonly settlement: Uint8Array;
+  readonly cpu_ms?: bigint;
 }
 
 /**
@@ -4327,7 +4328,9 @@ export interface RunSettings {
   readonly observers: ReadonlyArray<"processor_count" | "unseeded_random" | "variables">;
   readonly findings: ReadonlyArray<"random" | "zone">;
   readonly skips_missing: boolean;
+  readonly has_real_clock?: boolean;
   readonly later_starts?: ReadonlyArray<StepStart>;
+  readonly readings?: Uint8Array;
 }
 
 /**
@@ -5093,6 +5096,7 @@ export interface Step {
 export interface StepStart {
   readonly seed: Uint8Array | null;
   readonly clock_ms: number;
+  readonly readings?: Uint8Array;
 }
 
 /**

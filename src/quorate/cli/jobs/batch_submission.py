@@ -175,6 +175,7 @@ class _EachRequest(BatchRequest):
             table=self._wanted.each_row or "",
             out=str(self._out) if self._out else None,
             results=os.path.abspath(self._results),
+            code=self.drafts.code,
             settings=self.drafts.settings,
             image=self.drafts.image,
         )

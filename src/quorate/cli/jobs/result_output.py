@@ -104,10 +104,10 @@ class Destination(NamedTuple):
         return [*(file._replace(is_copy=record.is_executed_notebook(file.path)) for file in saved), *lost]
 
     def find_save_error(self, saved: Sequence[SavedFile], job: str = "") -> errors.QuorateError | None:
-        """Return the error for results that did not get their names. The steps of a project find them anyway."""
+        """Return the error for results that did not get their names."""
         again = self.how_to_save_again
         way = f"start {again}" if self.is_local else f"type {again} {job[:12]}".strip()
-        return None if self.save else describe_unreplaced(saved, f"{way} --out NEW_DIRECTORY")
+        return describe_unreplaced(saved, f"{way} --out NEW_DIRECTORY")
 
 
 def destination(out: Path | None) -> Destination:

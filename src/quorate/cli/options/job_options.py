@@ -340,7 +340,8 @@ class JobOptions(TableOptions):
     others know. old-data: a data set whose files you have changed since you added it. unsent-variables: the script
     does not get a variable that it reads and that you have set. no-network: the script tries in vain to reach the
     network. missing-packages: it lacks a package or a program, and goes on. c-locale: it names a locale, and gets the
-    locale C. lost-files: the program leaves what a result cannot contain, such as a pipe. Repeatable."""
+    locale C. lost-files: the program leaves what a result cannot contain, such as a pipe. old-clock:
+    a project keeps the clock that an earlier release has saved. Repeatable."""
     measurement: Annotated[tuple[str, ...], Parameter(group=CHECKED), Scope(PROVIDERS & ~Mode.MODEL)] = ()
     """With --privacy enclave: use only SEV-SNP or TDX machines with this launch measurement, in hex. Repeatable. This
     has never run on real hardware, so it needs --allow untested-enclave."""

@@ -146,8 +146,7 @@ class NativeJob:
         """Yield warnings about settings of the user's shell and R that the job does not have."""
         if self._request.is_uploaded:  # this process does not have the user's environment
             return
-        has_tree = self._request.has_tree and not self._request.is_project
-        yield from list_shell_differences(shell_text, self._request.environment, has_tree=has_tree)
+        yield from list_shell_differences(shell_text, self._request.environment, has_tree=self._request.has_tree)
         if needs.folder and R_BASE in locked.versions and any(language.name == "R" for language in needs.code):
             yield from warn_of_own_settings(needs.folder, self._request.environment)
 

@@ -8,12 +8,14 @@ on all of this, so a change must apply only to the unreleased edition.
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 import os
 import posixpath
 import shutil
 import tempfile
 from collections.abc import Callable, Collection, Mapping
+from itertools import islice
 from pathlib import Path
 from typing import NamedTuple
 
@@ -21,11 +23,14 @@ import msgspec
 from msgspec.structs import replace
 
 from quorate.crypto.digests import digest
-from quorate.errors import InvalidField
+from quorate.errors import InvalidField, MalformedBytes
 from quorate.execute.engine import OUTPUT_BYTES_MAX, Execution, Glimpse, Tail, Task
 from quorate.execute.native.array_elements import PRINTED_FILE, move_outputs, move_path, named_seed, specialise
 from quorate.execute.native.edition_starter import settings_of
 from quorate.execute.native.editions import SECOND_EDITION, require_edition
+from quorate.execute.native.step_trees import is_below_any, list_copies, move_tree
+from quorate.execute.trees.input_trees import arrange_inputs, find_tree
+from quorate.execute.trees.result_trees import LOST_MAX, ResultTree, read_result_tree
 from quorate.files.job_paths import JobFolders
 from quorate.files.recorded_texts import list_recorded_texts
 from quorate.guest.starter import RECORD
@@ -46,9 +51,18 @@ from quorate.model.runs.run_settings import (
     RunSettings,
     Step,
 )
+from quorate.model.runs.segments import list_folders_above
 from quorate.model.runs.step_array import ARRAY_FILE, ELEMENTS_FOLDER, ELEMENTS_MAX, StepArray, decode_array
 from quorate.model.runs.trap import RunStatus
-from quorate.model.runs.workspace import FILES_MAX, RunFile, files_bytes, path_problem, require_paths
+from quorate.model.runs.workspace import (
+    FILES_MAX,
+    InputTree,
+    RunFile,
+    Symlink,
+    files_bytes,
+    path_problem,
+    require_paths,
+)
 from quorate.model.serialization.codec import decode, encode
 
 STEP_INTERVAL_MS = 60_000
@@ -64,14 +78,42 @@ _LOG_GAP = b"\n[...]\n"
 
 
 class JobTree(NamedTuple):
-    """The files that a step sees, their modification times, and the directories that exist even if empty."""
+    """The files that a step sees, their modification times, and the directories that exist even if empty.
+
+    If the job has a tree, some files are `executables`, and those at and below its `links` are copies.
+    """
 
     files: Mapping[str, bytes | LocalFile]
     times_ns: Mapping[str, int]
     folders: frozenset[str]
+    executables: frozenset[str] = frozenset()
+    links: Mapping[str, str] = {}
 
     def without(self, paths: Collection[str]) -> JobTree:
         return self._replace(files={path: content for path, content in self.files.items() if path not in paths})
+
+    def describe_inputs(self) -> InputTree:
+        """Return those modes, empty directories and links that take effect with these files."""
+        folders = self.folders.difference(*map(list_folders_above, self.files))
+        links = tuple(Symlink(*pair) for pair in sorted(self.links.items()))
+        given = InputTree(tuple(sorted(self.executables & self.files.keys())), tuple(sorted(folders)), links)
+        small = [RunFile(path, content) for path, content in self.files.items() if isinstance(content, bytes)]
+        return arrange_inputs(
+            given, small, (path for path, one in self.files.items() if not isinstance(one, bytes))
+        ).tree
+
+    def with_copies(self, links: Mapping[str, str]) -> JobTree | None:
+        """Return the tree with these links and their missing copies, or None if those are too many or too large."""
+        pairs = dict(islice(list_copies(links, self.files), FILES_MAX + 1))
+        copies = {
+            path: one if isinstance(one := self.files[original], bytes) else one._replace(path=path)
+            for path, original in pairs.items()
+        }
+        size_bytes = sum(len(content) for content in copies.values() if isinstance(content, bytes))
+        if len(copies) > FILES_MAX or size_bytes > INLINE_TOTAL_BYTES_MAX:
+            return None
+        executables = self.executables.union(path for path, original in pairs.items() if original in self.executables)
+        return self._replace(files={**copies, **self.files}, executables=executables, links=links)
 
 
 def read_tree(task: Task) -> JobTree:
@@ -80,7 +122,12 @@ def read_tree(task: Task) -> JobTree:
     files: dict[str, bytes | LocalFile] = {file.path: file.content for file in task.workspace.files}
     files |= {file.path: file for file in task.local_files}
     del files[SETTINGS_FILE]
-    return JobTree(files, {one.path: one.modified_ns for one in settings.file_times}, frozenset(settings.empty_folders))
+    tree = JobTree(files, {one.path: one.modified_ns for one in settings.file_times}, frozenset(settings.empty_folders))
+    if not (given := find_tree(task.workspace)):
+        return tree
+    given = arrange_inputs(given, task.workspace.files, task.large_input_paths).tree
+    links = {link.path: link.target for link in given.symlinks}
+    return JobTree(files, tree.times_ns, tree.folders.union(given.folders), frozenset(given.executables), links)
 
 
 def with_tree(task: Task, tree: JobTree, settings: RunSettings) -> Task:
@@ -93,7 +140,8 @@ def with_tree(task: Task, tree: JobTree, settings: RunSettings) -> Task:
     require_paths(paths)
     files = tuple(RunFile(path, content) for path in sorted(contents) if isinstance(content := contents[path], bytes))
     local_files = tuple(content for path in paths if isinstance(content := contents[path], LocalFile))
-    return replace(task, workspace=replace(task.workspace, files=files), local_files=local_files)
+    workspace = replace(task.workspace, files=files, tree=task.workspace.tree and tree.describe_inputs())
+    return replace(task, workspace=workspace, local_files=local_files)
 
 
 def with_settings(task: Task, **changes: object) -> Task:
@@ -153,7 +201,11 @@ class StepChain:
         self._entries: set[bytes] = set()
         self._remaining = task.limits
         self._is_parallel = False
+        self._has_tree = find_tree(task.workspace) is not None
         self._count = 0
+        self._folders: set[str] = set()
+        self._deleted: set[str] = set()
+        self._lost: tuple[str, ...] = ()
         self._record = b""
         self._total = Execution(status=RunStatus.SUCCESS, counts_fuel=False)
         self._log_end = 0
@@ -193,7 +245,12 @@ class StepChain:
         others = {step.path for step in settings.steps} - {step.path for step in group}
         times_ns = {path: time_ns for path, time_ns in tree.times_ns.items() if path not in others}
         step = replace(task, args=() if number else task.args, limits=self._remaining)
-        own = replace(settings, steps=group, seed=self._choose_seed(index), later_seeds=(), clock_ms=clock_ms)
+        own = replace(settings, steps=group, seed=self._choose_seed(index), later_starts=(), clock_ms=clock_ms)
+        own = replace(own, readings=b"") if index else own
+        if 0 < index <= len(settings.later_starts):
+            start = settings.later_starts[index - 1]
+            has_named_seed = self._array and self._array.seeds and not number
+            own = replace(own, **(replace(start, seed=None) if has_named_seed else start).changes)
         return with_tree(step, tree._replace(times_ns=times_ns), own)
 
     def _choose_seed(self, index: int) -> bytes:
@@ -201,8 +258,6 @@ class StepChain:
         number = self._number_step(index)
         if self._array and self._array.seeds and not number:
             return named_seed(self._array.seeds[index])
-        if 0 < index <= len(settings.later_seeds):
-            return settings.later_seeds[index - 1]
         if not number:  # the first step keeps the seed, so it behaves as if it ran alone
             return settings.seed
         group = self.groups[index]
@@ -221,33 +276,43 @@ class StepChain:
         """Merge the next step's result into the job's state. `locate` returns the path of a large result file."""
         folder = self.next_folder
         self._count += 1
-        self._add_record(read_record(done), is_element=bool(folder))
+        left = self._read_result_tree(done)
+        self._add_record(read_record(done).removeprefix(left.encode_entry()), is_element=bool(folder))
         self._add_totals(replace(done, output=b"") if folder else done, folder)
         own = list_outputs(done)
+        left = move_tree(left, own, folder) if folder else left
         written = move_outputs(own, done.output, folder)
         places = {move_path(path, folder): locate(one) for path, one in own.items() if isinstance(one, LargeFile)}
-        gone = set() if folder else self._list_changed(done, "gone")
-        made = set() if folder else self._list_changed(done, "new_folder")
+        gone = set() if folder else self._list_changed(done, "gone").union(left.deleted)
+        made = set(left.folders).union(() if folder else self._list_changed(done, "new_folder"))
         kept = {posixpath.dirname(path) for path in gone if path in self.tree.files}
         folders = frozenset(filter(None, ((self.tree.folders | kept) - gone) | made))
-        files = {path: content for path, content in self.tree.files.items() if path not in gone}
+        earlier = self.tree.files.items()
+        files = {path: one for path, one in earlier if not (path in gone or is_below_any(path, self.tree.links))}
         for path, content in written.items():
             files[path] = content if isinstance(content, bytes) else _describe_local(path, places[path])
         times_ns = {path: time_ns for path, time_ns in self.tree.times_ns.items() if path not in written}
         self.outputs = {path: content for path, content in self.outputs.items() if path not in gone} | written
-        self.tree = JobTree(files, times_ns, folders)
+        executables = self.tree.executables.difference(written, gone).union(left.executables)
+        links = {path: target for path, target in self.tree.links.items() if path not in gone and path not in written}
+        linked = JobTree(files, times_ns, folders, executables).with_copies(links | left.links)
+        self.tree = linked or self.tree
+        self._folders = self._folders.difference(gone).union(left.folders)
+        self._deleted.update(left.deleted)
+        self._lost = (*self._lost, *left.lost)[:LOST_MAX]
         if done.status not in (RunStatus.SUCCESS, RunStatus.NONZERO_EXIT):
             self.fail(done.status, done.log)
         elif folder and len(written) < len(own) + bool(done.output):
             self.fail(RunStatus.NONZERO_EXIT, _TAKEN_NAME, exit_code=1)
         elif self.folders and not folder and any(path.startswith(f"{ELEMENTS_FOLDER}/") for path in (*written, *gone)):
             self.fail(RunStatus.NONZERO_EXIT, _CHANGED_ELEMENTS, exit_code=1)
-        elif not self._has_room():
+        elif linked is None or not self._has_room():
             self.fail(RunStatus.OUTPUT_LIMIT)
 
     def fail(self, status: RunStatus, log: bytes = b"", exit_code: int = 0) -> None:
         self.outputs = {}
         self._record = b""
+        self._has_tree = False
         self._total = replace(self._total, status=status, exit_code=exit_code, output=b"", log=log)
 
     def shift(self, glimpse: Glimpse) -> Glimpse:
@@ -261,8 +326,9 @@ class StepChain:
         files = [RunFile(path, content) for path, content in self.outputs.items() if isinstance(content, bytes)]
         large = tuple(content for _, content in sorted(self.outputs.items()) if isinstance(content, LargeFile))
         files += [RunFile(LARGE_RESULTS_FILE, encode(LargeFiles(files=large)))] if large else []
-        files += [RunFile(RECORD, self._record)] if self._record else []
-        if files_bytes(files) + len(self._total.output) > INLINE_TOTAL_BYTES_MAX:
+        left = self._describe_result_tree()
+        files += [RunFile(RECORD, record)] if (record := left.encode_entry() + self._record) else []
+        if left.is_too_large or files_bytes(files) + len(self._total.output) > INLINE_TOTAL_BYTES_MAX:
             self.fail(RunStatus.OUTPUT_LIMIT)
             return self._total
         for file in large:
@@ -285,6 +351,30 @@ class StepChain:
     def remove_step_folders(self) -> None:
         if self._task.result_folder:
             shutil.rmtree(Path(self._task.result_folder, _WORK_FOLDER), ignore_errors=True)
+
+    def _read_result_tree(self, done: Execution) -> ResultTree:
+        """Return the tree of a step's result. A step can forge one, which then counts no more than none."""
+        with contextlib.suppress(MalformedBytes):
+            return read_result_tree(read_record(done) if self._has_tree else b"")
+        return ResultTree()
+
+    def _describe_result_tree(self) -> ResultTree:
+        """Return how the files after the last step differ from the job's inputs, besides their content."""
+        if not self._has_tree:
+            return ResultTree()
+        before, after = self._inputs, self.tree
+        links = {path: target for path, target in sorted(after.links.items()) if before.links.get(path) != target}
+        present = {*after.files, *after.links, *self._folders}
+        filled = set[str]().union(*map(list_folders_above, present))
+        given = {*before.files, *before.links, *before.folders}
+        return ResultTree(
+            executables=tuple(sorted(after.executables & self.outputs.keys())),
+            plain=tuple(sorted((before.executables & self.outputs.keys()) - after.executables)),
+            folders=tuple(sorted(self._folders.difference(filled, after.files, after.links))),
+            links=links,
+            deleted=tuple(sorted((self._deleted & given) - present)),
+            lost=self._lost,
+        )
 
     def _add_record(self, record: bytes, *, is_element: bool) -> None:
         """Append a record. Skip entries that array elements repeat, which would crowd out those of later steps."""
