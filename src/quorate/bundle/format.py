@@ -330,7 +330,7 @@ class Recipe(Document, frozen=True):
     def has_readings(self) -> bool:
         """Whether a rerun repeats the times that the author's run has read, so that it confirms no duration."""
         settings = self.runtime.settings if isinstance(self.runtime, NativeRuntime) else None
-        return settings is not None and any(one.readings for one in (settings, *settings.later_starts))
+        return settings is not None and any((settings.readings, *(one.readings for one in settings.later_starts)))
 
     @property
     def needs_fourth_format(self) -> bool:

@@ -146,7 +146,7 @@ class _ResultSaver:
         return [
             file._replace(
                 difference=self._compared.get(file.path, ""),
-                is_guarded=file.is_guarded or (file.how == "beside" and file.path in edited),
+                is_protected=file.is_protected or (file.how == "beside" and file.path in edited),
                 is_copy=not (file.path in edited or self._is_changed_meanwhile(file)),
             )
             for file in saved
