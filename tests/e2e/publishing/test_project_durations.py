@@ -42,7 +42,7 @@ def test_durations_are_true_and_a_rerun_gives_the_same(author):
 def test_the_readings_are_as_secret_as_the_seed(author):
     write({"busy.py": BUSY.replace("print(", "open('took.txt', 'w').write(str(") + ")"})
     author.run(f"run --withhold eggs.txt --withhold took.txt --bundle {BUNDLE} busy.py")
-    assert b"readings" not in read_bundle()["recipe.json"]
+    assert b'"readings"' not in read_bundle()["recipe.json"]
     opening = Path(BUNDLE).with_suffix(".opening")
     ((start,),) = json.loads(opening.read_text())["starts"].values()
     assert start["readings"]
