@@ -206,18 +206,18 @@ class Executor(AbstractExecutor):
             if result.refuted_by:
                 raise errors.JobFailed(view.jury_line, fix="run Snakemake again")
             results.require_success(step, result, printed)
+            for path in step.outputs:
+                if is_unchecked:
+                    self._unchecked.put(path, step.rule)
+            if copies:
+                # One provider has listed the chunks of the data set. Saving the outputs compares them with the
+                # confirmed digests, provided that the node has them all by then, and no earlier download is continued.
+                shutil.rmtree(locate_work(step) / result.job, ignore_errors=True)
+                data_sets = self._keep_large_files(runner, step, result)
+            results.save_outputs(step, result, printed, self._umask)
         except errors.JobFailed:
             runner.jobs.remove(step.name)  # a retry needs a new job, whereas a failed download does not
             raise
-        for path in step.outputs:
-            if is_unchecked:
-                self._unchecked.put(path, step.rule)
-        if copies:
-            # One provider has listed the chunks of the data set. Saving the outputs compares them with the confirmed
-            # digests, provided that the node has them all by then, and that no earlier download is continued.
-            shutil.rmtree(locate_work(step) / result.job, ignore_errors=True)
-            data_sets = self._keep_large_files(runner, step, result)
-        results.save_outputs(step, result, self._umask)
         for path in step.outputs:
             if not is_unchecked:
                 self._unchecked.remove(path)

@@ -5,19 +5,13 @@ from __future__ import annotations
 import glob
 import os
 import shutil
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
 import quorate
 from quorate import errors
-from quorate.client.formatting.run_endings import find_left_out
 from quorate.client.results.remarks import Remark, find_remarks
-from quorate.client.results.result_files import save_files
-from quorate.client.results.run_entries import list_entries, list_lost
-from quorate.client.results.tree_entries import Entry, Folder, Link
-from quorate.execute.trees.input_trees import find_destination, list_with_parents
-from quorate.execute.trees.result_trees import LOST_MAX
 from quorate.receipt.verify import to_json
 from snakemake_executor_plugin_quorate.commands import STEP_DIRECTORY
 from snakemake_executor_plugin_quorate.records import STATE_DIRECTORY
@@ -119,24 +113,19 @@ def _is_log(step: Step, place: str) -> bool:
     return place in map(place_in_job, step.logs) or is_below(place, set(map(place_in_job, step.log_directories)))
 
 
-def save_outputs(step: Step, result: quorate.Result, umask: int) -> None:
+def save_outputs(step: Step, result: quorate.Result, printed: Printed, umask: int) -> None:
     """Download the result, and move only the declared outputs into the workflow. Raises QuorateError and OSError."""
     downloads = locate_work(step) / result.job  # files of an earlier job must not get into a directory output
-    entries = _list_outputs(step, result)
-    links = {path: entry for path, entry in entries.items() if isinstance(entry, Link)}
-    save_files({path: entry for path, entry in entries.items() if path not in links}, downloads)
+    # Links to inputs have no target here, and what else is lost may be no output.
+    paths = result.save(downloads, allow=["lost-files"])
+    _require_outputs(step, downloads, paths, printed)
     listed = set(result.files().get(EARLIER_EXECUTABLES, b"").split(b"\0"))
-    files = [path for path, entry in entries.items() if not isinstance(entry, Link | Folder)]
-    saved_ns = max(((downloads / path).stat().st_mtime_ns for path in files), default=0)
+    files = [path for path in paths if not path.is_symlink()]
+    saved_ns = max((path.stat().st_mtime_ns for path in files), default=0)
     for path in files:
-        place = downloads / path
-        is_executable = place.stat().st_mode & 0o100 or os.fsencode(f"./{path}") in listed
-        place.chmod((0o777 if is_executable else 0o666) & ~umask)
-        os.utime(place, ns=(saved_ns, saved_ns))  # by the order of downloads, an index could be older than its data
-    for path, link in links.items():  # their targets exist only at their final places
-        (downloads / path).parent.mkdir(parents=True, exist_ok=True)
-        (downloads / path).unlink(missing_ok=True)
-        (downloads / path).symlink_to(link.target)
+        is_executable = path.stat().st_mode & 0o100 or os.fsencode(f"./{path.relative_to(downloads)}") in listed
+        path.chmod((0o777 if is_executable else 0o666) & ~umask)
+        os.utime(path, ns=(saved_ns, saved_ns))  # by the order of downloads, an index could be older than its data
     for output in sorted(step.outputs):
         if not is_below(os.path.dirname(output), step.outputs):  # otherwise it has moved with its directory
             if os.path.isdir(output):
@@ -144,33 +133,41 @@ def save_outputs(step: Step, result: quorate.Result, umask: int) -> None:
             shutil.move(downloads / place_in_job(output), output)
 
 
-def _list_outputs(step: Step, result: quorate.Result) -> dict[str, Entry]:
+def _require_outputs(step: Step, downloads: Path, saved: list[Path], printed: Printed) -> None:
+    """Raise JobFailed unless each output has arrived whole, and its links can be moved into the workflow."""
     places = set(map(place_in_job, step.outputs))
-    return {path: entry for path, entry in list_entries(result.elements()[0]).items() if is_below(path, places)}
+    links = {str(path.relative_to(downloads)): os.readlink(path) for path in saved if path.is_symlink()}
+    unfit = [path for path in links if is_below(path, places) and not _leads_to_known_files(step, path, links[path])]
+    # Without a vote, only the sandbox's remark names what it has left out.
+    for remark in printed.remarks if not step.is_voted else ():
+        if remark.kind == "left_out":
+            names = remark.text.partition(", namely ")[2]
+            is_whole = names and not names.endswith(" more")
+            named = {name.strip() for name in names.replace(" and ", ",").split(",")}
+            unfit += [place for place in places if not is_whole or any(is_below(name, {place}) for name in named)]
+    if unfit:
+        raise _describe_unfit(step, unfit)
+    if missing := [path for path in step.outputs if not os.path.lexists(downloads / place_in_job(path))]:
+        raise errors.JobFailed(f"the command did not write {', '.join(missing)}", fix="let it write each output")
 
 
-def _leads_to_known_files(step: Step, place: str, link: Link) -> bool:
+def _describe_unfit(step: Step, places: Iterable[str]) -> errors.JobFailed:
+    message = f"the command left a pipe or a link that cannot be returned in {join_some([*map(locate_here, places)])}"
+    way = "make it a copy, or a relative link to an input or output in the working directory"
+    return errors.JobFailed(message, fix=f"{way}; or pass --quorate-local {step.rule}")
+
+
+def _leads_to_known_files(step: Step, place: str, target: str) -> bool:
     """Return whether a link means here what it meant in the job, and leads only to the step's inputs and outputs. A
     later step would send other files to providers, which have chosen the link."""
-    here = os.path.relpath(os.path.join(os.path.dirname(locate_here(place)), link.target))
-    if here != os.path.relpath(locate_here(find_destination(place, link.target) or "/")):
+    here = os.path.relpath(os.path.join(os.path.dirname(locate_here(place)), target))
+    if here != os.path.relpath(locate_here(os.path.normpath(os.path.join(os.path.dirname(place), target)))):
         return False
     inputs = set(map(os.path.relpath, step.inputs.values()))
     if here in inputs or is_below(here, step.outputs):
         return True
     below = glob.iglob(f"{glob.escape(here)}/**", recursive=True, include_hidden=True)
     return os.path.isdir(here) and all(os.path.isdir(path) or os.path.relpath(path) in inputs for path in below)
-
-
-def _describe_unreturned(step: Step, result: quorate.Result, printed: Printed) -> str:
-    """Return the names of the links and pipes in the outputs that cannot be saved, or nothing if there are none."""
-    entries = _list_outputs(step, result).items()
-    names = [path for path, one in entries if isinstance(one, Link) and not _leads_to_known_files(step, path, one)]
-    lost = list_lost(result.elements()[0])
-    may_have_more = len(lost) == LOST_MAX and any(remark.kind == "left_out" for remark in printed.remarks)
-    if names := names + [path for path in lost if may_have_more or is_below(path, step.patterns)]:
-        return join_some([locate_here(name) for name in names])
-    return find_left_out(result.unchecked.log) if result.unchecked and not result.ok else ""
 
 
 def list_undeclared(step: Step, result: quorate.Result) -> list[str]:
@@ -181,18 +178,15 @@ def list_undeclared(step: Step, result: quorate.Result) -> list[str]:
 
 
 def require_success(step: Step, result: quorate.Result, printed: Printed) -> None:
-    """Raise JobFailed unless the command has succeeded and has written all outputs."""
-    if result.status in ("success", "no_match"):
-        if names := _describe_unreturned(step, result, printed):
-            message = f"the command left {names}, a pipe or a link that cannot be returned"
-            way = "make it a copy, or a relative link to an input or output in the working directory"
-            raise errors.JobFailed(message, fix=f"{way}; or pass --quorate-local {step.rule}")
-        written = {parent for path in _list_outputs(step, result) for parent in list_with_parents(path)}
-        missing = [path for path in step.outputs if place_in_job(path) not in written]
-        if missing or not result.ok:
-            cause = f"did not write {', '.join(missing) or 'all outputs'}"
-            raise errors.JobFailed(f"the command {cause}", fix="let it write each output")
+    """Raise JobFailed unless the command has succeeded, and the vote has found all outputs."""
+    if result.ok:
         return
+    if result.status == "no_match":
+        unmatched = result.elements()[0].unmatched
+        if any(remark.kind == "left_out" for remark in printed.remarks):
+            raise _describe_unfit(step, unmatched)
+        missing = ", ".join(map(locate_here, unmatched))
+        raise errors.JobFailed(f"the command did not write {missing}", fix="let it write each output")
     ending = f"exit code {result.exit_code}" if result.status == "nonzero_exit" else result.status.replace("_", " ")
     # One provider wrote these lines, so they must not reach the terminal as control characters.
     lines = [line[:200] for line in printed.content.decode(errors="replace").splitlines()[-LINES_SHOWN:]]

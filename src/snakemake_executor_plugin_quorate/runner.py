@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import math
 import os
+import re
 import secrets
 import threading
 import time
@@ -16,8 +17,6 @@ from typing import TypeVar
 import quorate
 from quorate import errors
 from quorate.model.protocols import awaits_upgrade
-from quorate.model.runs.workspace import RunInput
-from quorate.model.serialization.codec import decode
 from quorate.verify.confirmation.state import CONFIRM, SEQUENCE_COPIES
 from quorate.verify.patient_odds import REDRAWS_MAX
 from snakemake_executor_plugin_quorate.metadata import METADATA_SCRIPT, write_metadata_script
@@ -41,6 +40,9 @@ WHAT_DIFFERS = (
 )
 ACCEPT_SMALLER_POOL = "to go on with worse odds, run Snakemake again with --quorate-accept-smaller-pool"
 WAITS_FOR_CREDITS = "some jobs wait for credits, because each running job holds the most that it can cost"
+_EARLIER_SCRIPT = re.compile(
+    rb"(?s)set -e\nlink\(\) .*?>\.quorate-step/executables\n((if_occupied )?rm -rf -- [^\n]*\n)*"
+)
 LOST_PROVIDERS = ("TransferTimeout", "VerifyTimeout", "JobRejected", "MatchTimeout")
 
 
@@ -57,9 +59,8 @@ def is_same_step(step: Step, digest: str, record: dict[str, str], read_input: Ca
     if record["digest"] == digest:
         return True
     with contextlib.suppress(errors.UserError):
-        (script,) = decode(read_input(), RunInput).inputs
-        is_earlier = b"\nlist_executables() {\n" in script
-        return is_earlier and replace(step, script=script.decode()).compute_digest() == record["digest"]
+        if found := _EARLIER_SCRIPT.search(read_input()):
+            return replace(step, script=found[0].decode(errors="replace")).compute_digest() == record["digest"]
     return False
 
 
@@ -199,7 +200,7 @@ class Runner:
             return ""
         with contextlib.suppress(errors.UnknownJob):
             view = self.compute.status(record["job"])
-            is_same = is_same_step(step, digest, record, lambda: self._read_job_input(view.job))
+            is_same = is_same_step(step, digest, record, lambda: self.compute.team.original(view.job).input)
             is_same = is_same and view.program in self._list_programs(step)
             if is_same and (view.has_result or not view.ended):
                 self._say(f"rule {step.rule} continues with job {view.job[:12]}")
@@ -212,9 +213,6 @@ class Runner:
                 self.compute.cancel(view.job)
         self.jobs.remove(step.name)
         return ""
-
-    def _read_job_input(self, job: str) -> bytes:
-        return self.compute.team.open_job(job, lambda core: None).input
 
     def _list_programs(self, step: Step) -> set[str]:
         """Return the programs with which the step could run now. A tag in a registry may name another image than

@@ -72,7 +72,7 @@ from quorate.client.results.result import (
     read_unchecked,
 )
 from quorate.client.results.run_entries import is_stopped
-from quorate.client.results.unchecked import Unchecked
+from quorate.client.results.unchecked import Unchecked, has_unchecked_log
 from quorate.client.submission.budget_fit import affordable, may_shrink
 from quorate.client.submission.network_runtimes import NetworkRuntimes
 from quorate.client.submission.preemption import is_stoppable, resumed, run_legs
@@ -870,7 +870,7 @@ class Client(ProductNamespaces):
         """
         view = await self.status(job)
         # The voted output decides, so that a node cannot make the client skip the check of an ordinary log.
-        if view.has_unchecked_log and (unchecked := (await self._opened(view, ())).unchecked):
+        if has_unchecked_log(view) and (unchecked := (await self._opened(view, ())).unchecked):
             return (unchecked.log,)
         found = await self.api.ask(endpoints.result, JobName(view.job))
         keys = await self._keys(view)

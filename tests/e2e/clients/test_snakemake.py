@@ -349,7 +349,7 @@ def test_an_output_that_is_a_link_stays_one_or_fails_its_rule(flow: Workflow, op
     assert links == {"out/relative": "../in/a", "out/absolute": "../in/a", "folder": "in"}
     assert os.access(flow.folder / "tool", os.X_OK)
     for rule in ("undeclared", "outside", "wide"):
-        assert re.search(f"left '?{rule}'?, a pipe or a link .* --quorate-local {rule}", printed), printed
+        assert re.search(f"cannot be returned in '{rule}'.* --quorate-local {rule}", printed), printed
         assert not os.path.lexists(flow.folder / rule)
     flow.run("all", "--quorate-local", "undeclared", "outside", "wide")
 

@@ -15,6 +15,7 @@ from quorate.cli.jobs.progress import ending
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import JOB_END_ERRORS, LOOKUP_ERRORS, SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import broken_pipe, foreground, render
+from quorate.client.results.unchecked import has_unchecked_log
 from quorate.client.user_text.user_warnings import build_refutation_field, warn_if_refuted
 
 if TYPE_CHECKING:
@@ -75,10 +76,10 @@ def logs(
             return _print_log_so_far(view, seen, output)
         logs = await client.element_logs(view.job)
         warn_if_refuted(view)
-        if view.has_unchecked_log and not output.json:
+        if has_unchecked_log(view) and not output.json:
             render.note_field("log", UNCHECKED)
         if output.json:
-            marks = {"unchecked": True} if view.has_unchecked_log else {}
+            marks = {"unchecked": True} if has_unchecked_log(view) else {}
             render.say_json({"job": view.job, **_logs(logs), **marks, **build_refutation_field(view.refuted_by)})
         elif not any(logs):
             render.note("the program wrote nothing to standard error")

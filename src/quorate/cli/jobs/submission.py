@@ -23,6 +23,7 @@ from quorate.cli.terminal.foreground import with_client
 from quorate.cli.terminal.transfer_display import TransferDisplay
 from quorate.client.formatting.run_endings import explain_lowered_fuel
 from quorate.client.local.missing_file_reruns import PRICE_WAIT_S, RunAllowance
+from quorate.client.results.unchecked import has_unchecked_log
 from quorate.market.amount_formatting import in_credits
 
 if TYPE_CHECKING:
@@ -155,7 +156,7 @@ async def finished(client: Client, job: str, output: OutputOptions, shown: Progr
     its error.
     """
     view = await follow(client, job, shown, log=live if sys.stderr.isatty() and not output.json else None)
-    rest = live.rest_unchecked if view.has_unchecked_log else live.rest
+    rest = live.rest_unchecked if has_unchecked_log(view) else live.rest
     if view.has_result and not output.json and (log := rest("stderr", await client.logs(job))):
         render.note(log.decode(errors="replace").removesuffix("\n"))
     # if an amount is already due, its settlement waits for a ledger window

@@ -260,14 +260,9 @@ def _brief(number: int) -> str:
     return f"{digits}e{zeros}" if zeros > 3 else str(number)
 
 
-def find_left_out(log: bytes) -> str:
-    """Return what a job's patterns name and its result cannot contain, according to its unchecked log."""
-    left_out = _INCOMPLETE.findall(log)
-    return printable(left_out[-1].decode(errors="replace"))[:REASON_MAX].replace(";", ",") if left_out else ""
-
-
 def _no_match_error(run: Element) -> errors.JobFailed:
-    if run.unchecked and (names := find_left_out(run.unchecked.log)):
+    if run.unchecked and (left_out := _INCOMPLETE.findall(run.unchecked.log)):
+        names = printable(left_out[-1].decode(errors="replace"))[:REASON_MAX].replace(";", ",")
         source = ", as one provider reports" if run.unchecked.provider else ""
         message = f"a pattern names a link, a pipe or a path that a result cannot contain{source}: {names}"
         reserved = ", ".join(f"{name}/" for name in RESERVED_NAMES)

@@ -13,12 +13,16 @@ from typing import TYPE_CHECKING
 from quorate.errors import InvalidField, MalformedBytes
 from quorate.files.job_paths import name_of
 from quorate.files.local_paths import require_local
+from quorate.model.program import CONTAINER_KINDS, NATIVE
 from quorate.model.runs.output import UncheckedOutput
+from quorate.model.runs.trap import RunStatus
 from quorate.model.runs.vote_patterns import VotePatterns
 from quorate.model.runs.workspace import require_paths
+from quorate.verify.methods import method_named
 
 if TYPE_CHECKING:
     from quorate.client.results.result_files import SavedFile
+    from quorate.model.responses.views import JobView
 
 
 @dataclass(frozen=True)
@@ -55,6 +59,12 @@ class Unchecked:
         """
         require_local(folder, "folder")
         return [file.place for file in save_unchecked(self, Path(folder), "") if file.how != "withheld"]
+
+
+def has_unchecked_log(view: JobView) -> bool:
+    """Return whether no vote covers the job's log: it votes on named files, or providers have stopped its sandbox."""
+    is_stopped = view.outcome == RunStatus.OUT_OF_FUEL and view.kind in (NATIVE, *CONTAINER_KINDS)
+    return view.votes_on_files or (is_stopped and method_named(view.proof).is_bought)
 
 
 def open_unchecked(

@@ -301,5 +301,4 @@ class BlockingTeam(Blocking[TeamClient]):
     comment = blocking(TeamClient.comment)
     thread = blocking(TeamClient.thread)
     original = blocking(TeamClient.original)
-    open_job = blocking(TeamClient.open_job)
     submit_copy = blocking(TeamClient.submit_copy)

@@ -10,7 +10,6 @@ from quorate.model.job_parts.model_split import SplitTerms
 from quorate.model.nodes.node_problems import NodeProblem
 from quorate.model.offer import DeviceClass, Offer
 from quorate.model.outcome import ENDINGS
-from quorate.model.program import CONTAINER_KINDS, NATIVE
 from quorate.model.responses.waits import Wait
 from quorate.model.runs.live_log import StreamName
 from quorate.model.serialization.codec import Value
@@ -200,12 +199,6 @@ class JobView(msgspec.Struct, frozen=True):
     def program_failed(self) -> bool:
         """Whether the members agree that the program failed. The job is then paid for, and has an output and a log."""
         return self.state == "failed" and self.has_result
-
-    @property
-    def has_unchecked_log(self) -> bool:
-        """Whether no vote covers the job's log: it votes on named files, or its sandbox was stopped at a limit."""
-        is_stopped = self.outcome == "out_of_fuel" and self.kind in (NATIVE, *CONTAINER_KINDS)
-        return self.votes_on_files or (is_stopped and self.proof != "own")
 
     @property
     def is_lost(self) -> bool:
