@@ -411,9 +411,7 @@ def require_typed_programs(words: Sequence[str], then: Sequence[str]) -> None:
 def require_no_losses(draft: Draft, ran: RanHere) -> None:
     """Raise InvalidField if the run has left what no result can contain, unless the user has accepted that."""
     if lost := RunRecord(draft.origin, ran.elements).list_unaccepted_losses():
-        error = describe_lost(lost)
-        error.message = f"no bundle was written, because {error.message.partition(';')[0]}"
-        raise error
+        raise describe_lost(lost)
 
 
 def require_result(result: Element) -> None:

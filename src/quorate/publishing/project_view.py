@@ -21,9 +21,9 @@ from quorate.client.records.draft_origin import Origin
 from quorate.environments.projects.own_package import find_own_package
 from quorate.environments.projects.project import folders_above
 from quorate.execute.native.step_chain import JobTree
+from quorate.execute.native.step_trees import is_below_any
 from quorate.execute.packages.debian import TEXLIVE
 from quorate.execute.trees.input_trees import list_with_parents
-from quorate.execute.trees.step_trees import is_below_any
 from quorate.files.job_paths import OUTSIDE, name_of
 from quorate.files.project_files import LOCK_FILE
 from quorate.guest.starter import SENT_DOWNLOADS

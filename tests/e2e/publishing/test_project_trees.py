@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 from tests.support.programs.projects import BUNDLE, list_skipped, open_author, read_bundle
+from tests.support.programs.runtimes import runtimes_visible
 from tests.support.programs.scripts import write
 
 pytestmark = pytest.mark.slow
@@ -91,3 +92,12 @@ def test_a_result_beside_an_edited_one_fails_the_command(author):
     assert (Path("table.txt").read_text(), Path("table.1.txt").read_text()) == ("edited", "1\n")
     os.replace("table.1.txt", "table.txt")
     author.run()
+
+
+def test_a_bundle_in_webassembly_has_the_tree_of_its_result(author):
+    write({"a.py": "import os\nos.mkdir('plots')\nopen('v1.txt', 'w').write('1')\nos.symlink('v1.txt', 'latest')"})
+    with runtimes_visible("python-small"):
+        author.publish("--runtime python-small a.py")
+        author.require_same_rerun("--out again")
+    for top in (".", "../elsewhere/again"):
+        assert (os.listdir(f"{top}/plots"), os.readlink(f"{top}/latest")) == ([], "v1.txt")

@@ -27,8 +27,8 @@ from quorate.execute.native.step_chain import (
     read_tree,
     with_settings,
 )
+from quorate.execute.native.step_trees import list_copies, move_tree
 from quorate.execute.trees.result_trees import ResultTree, read_result_tree
-from quorate.execute.trees.step_trees import list_copies, move_tree
 from quorate.files.job_paths import JobFolders, name_of
 from quorate.model.runs.large_files import LargeFile, LocalFile
 from quorate.model.runs.run_settings import NO_START, StepStart

@@ -62,9 +62,9 @@ class StepStarts:
     def resume(self, fresh: StepStart, task: Task) -> StepStart:
         """Return the start with which a killed command has submitted this task, so that the cluster's job is found."""
         submitted = self._record.state.submitted_starts
-        key = digest(
-            "slurm task", msgspec.msgpack.encode((task.digest, task.args, task.stdin, task.workspace, task.local_files))
-        )
+        workspace = with_settings(task, clock_ms=0).workspace
+        given = (task.digest, task.args, task.stdin, workspace, task.local_files)
+        key = digest("slurm task", msgspec.msgpack.encode(given))
         known = None if self._is_forced else submitted.get(key)
         is_recent = known is not None and fresh.clock_ms - known.clock_ms < SUBMITTED_MS_MAX
         submitted[key] = _prefer(known, fresh) if known and is_recent else fresh
