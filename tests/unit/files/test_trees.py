@@ -98,9 +98,8 @@ def test_what_no_pattern_matches_does_not_influence_the_vote():
         left = EntriesLeft({"out/tool": True, noise: True}, targets, ["out/none", noise + ".d"], [], [noise + ".pipe"])
         return describe_result_tree(NOTHING, ["in.txt"], left, ("out",))
 
-    assert (
-        describe("one") == describe("other") == ResultTree(("out/tool",), (), ("out/none",), {"out/input": "../in.txt"})
-    )
+    voted = ResultTree(("out/tool",), (), ("out/none",), {"out/input": "../in.txt"}, links_to_inputs=("out/input",))
+    assert describe("one") == describe("other") == voted
 
 
 @pytest.mark.parametrize("text", [b"[", b'{"modes": 1}', b'{"links": []}', b'{"folders": ["\xff"]}'])
