@@ -129,7 +129,8 @@ def _run_operation(name: str, route: runs_description.RunRoute, describer: Descr
     }
     if name in ("run_result", "run_output", "run_file"):
         operation["parameters"].append({"name": "skip-missing", "in": "query", "schema": {**text, "enum": ["yes"]}})
-        operation["parameters"].append({"name": "allow", "in": "query", "schema": {**text, "enum": ["no-network"]}})
+        losses = {**text, "enum": ["no-network", "simulated-clock"]}
+        operation["parameters"].append({"name": "allow", "in": "query", "schema": losses})
     if name == "start_run":
         operation["parameters"].append({"name": idempotency.HEADER, "in": "header", "schema": text})
         operation["requestBody"] = {"required": True, "content": {"multipart/form-data": _run_form()}}

@@ -282,7 +282,7 @@ def check_bundle(bundle: Bundle, trust: ReaderTrust = NO_TRUST) -> BundleCheck:
         changed_versions=report.changed_versions,
         warnings=(
             *(text for text in report.warnings if not text.startswith(PLAIN_RUN_PREFIX)),
-            *([REPEATED_READINGS] if recipe.has_readings else []),
+            *([REPEATED_READINGS] if recipe.has_readings and REPEATED_READINGS not in report.warnings else []),
         ),
         plain_run=tuple(
             one.removeprefix(PLAIN_RUN_PREFIX) for one in report.warnings if one.startswith(PLAIN_RUN_PREFIX)

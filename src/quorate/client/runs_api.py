@@ -8,7 +8,7 @@ from contextlib import ExitStack, suppress
 from dataclasses import replace
 from http import HTTPStatus
 from itertools import chain
-from urllib.parse import quote
+from urllib.parse import quote, urlencode
 
 import msgspec
 from starlette.datastructures import FormData
@@ -37,7 +37,7 @@ from quorate.client.results.result import Result
 from quorate.client.transport.response_checks import error_without_result
 from quorate.client.user_text.user_warnings import describe_refutation
 from quorate.files.file_formatting import some
-from quorate.model.demands import NO_NETWORK
+from quorate.model.demands import NO_NETWORK, SIMULATED_CLOCK
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.responses.views import JobView
 from quorate.model.runs.workspace import FILES_MAX
@@ -80,9 +80,9 @@ class RunsApi:
         parameters = {"run_result": ["wait", *ACCEPTS], "run_output": [*ACCEPTS], "run_file": [*ACCEPTS]}
         _require_known(request.query_params, parameters.get(handler.__name__, []))
         _skips_missing(Form(request.query_params))
-        if {*request.query_params.getlist("allow")} - {NO_NETWORK}:
-            fix = f"send {NO_NETWORK}, or omit the parameter"
-            raise errors.InvalidField("this parameter has an unknown value", field="allow", limit=NO_NETWORK, fix=fix)
+        if {*request.query_params.getlist("allow")} - {NO_NETWORK, SIMULATED_CLOCK}:
+            fix = f"send {NO_NETWORK} or {SIMULATED_CLOCK}, or omit the parameter"
+            raise errors.InvalidField("this parameter has an unknown value", field="allow", fix=fix)
         refuse_above(INPUT_BYTES_MAX, declared_size(request) or 0, "use quorate data add, and quorate run --data")
         body = await whole_body(request, INPUT_BYTES_MAX if handler is start_run else 0, self._bodies, b"", held)
 
@@ -325,12 +325,12 @@ async def _require_result(client: Client, request: Request) -> Result:
     return result
 
 
-def _find_lack(record: RunRecord, request: Request) -> errors.UnsentFiles | None:
+def _find_lack(record: RunRecord, request: Request) -> errors.UserError | None:
     needed = record.name_acceptance()
-    query = "&".join([f"{SKIP}=yes"] * len(needed.names) + [f"allow={NO_NETWORK}"] * bool(record.unreached()))
+    query = urlencode({SKIP: ["yes"] * len(needed.names), **needed.values}, doseq=True)
     record.accept(request.query_params.getlist("allow"), skips_missing=_skips_missing(Form(request.query_params)))
-    fix = f"start it again with -F 'file=@PATH;filename=PATH' for each file, or accept the result: add ?{query}"
-    return record.lack_error(fix)
+    fix = "start it again with -F 'file=@PATH;filename=PATH' for each file"
+    return record.lack_error(fix, f"accept the result: add ?{query}")
 
 
 def _failure(client: Client, view: JobView, result: Result, log: bytes) -> errors.JobFailed:
@@ -360,7 +360,8 @@ async def _with_result(client: Client, shown: RunResult, view: JobView, request:
     lack = _find_lack(record, request)
     failure = lack if result.ok else _failure(client, view, result, log)
     files = {} if failure else list_contents(result.files())
-    url, query = _url(request, view.job), f"?{SKIP}=yes" if request.query_params.get(SKIP) else ""
+    accepted = urlencode([pair for pair in request.query_params.multi_items() if pair[0] in ACCEPTS])
+    url, query = _url(request, view.job), f"?{accepted}" if accepted else ""
     is_voted = view.proof != DEFAULT_FOR_ONE and view.agreed > 1  # as in the SDKs, a random rerun is not a vote
     output = None
     if view.votes_on_files:

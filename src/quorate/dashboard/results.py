@@ -135,8 +135,8 @@ async def find_lack(client: Client, job: JobView, result: Result) -> UserError |
     record = await asyncio.to_thread(RunRecord, client.origin_of(job.job), result.elements())
     options = await asyncio.to_thread(record.name_acceptance)
     accept = f"save this result with quorate result {job.job[:12]} {options.for_command_line()}"
-    fix = f"submit it again with what it lacked, or with the option to run without missing files; or {accept}"
-    return await asyncio.to_thread(record.lack_error, fix)
+    fix = "submit it again with what it lacked or with the option to run without missing files"
+    return await asyncio.to_thread(record.lack_error, fix, accept)
 
 
 async def _open_result(client: Client, job: JobView, found: OpenedJob) -> None:

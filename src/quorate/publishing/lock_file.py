@@ -26,7 +26,8 @@ from quorate.model.runs.run_settings import CLOCK_MS_MAX
 from quorate.model.units import KIB, MIB
 from quorate.texts.strict_parsers import read_toml, typed
 
-FORMAT = 1
+FORMAT = 2
+"""Format 1 lacks `common_clock_ms` and `start`."""
 BYTES_MAX = 32 * MIB
 LINE_BYTES_MAX = 256 * KIB
 _HEADING = "# Quorate writes this file. Commit it, so that every copy of the project knows its results and packages."
@@ -93,7 +94,7 @@ def parse_lock(text: str) -> list[Entries]:
             entries = typed(read_toml(line.encode(), place, bytes_max=LINE_BYTES_MAX), Entries, place)
         except BadText as error:
             raise BadText(error.message, field=place, limit=error.limit, fix=_REPAIR) from None
-        if entries.format not in (None, FORMAT):
+        if entries.format not in (None, 1, FORMAT):
             raise BadText("the lock has a format that this version cannot read", field=place, fix="upgrade Quorate")
         lines.append(entries)
     if lines and lines[0].format is None:

@@ -81,7 +81,7 @@ def make_bundle(
         nearest_versions: Replace a pinned version that is not available with the nearest one that is.
         packages_from: The only file from which to read the package list, such as an environment.yml.
         packages: Python packages that the project does not list, such as "dipy==1.9.0".
-        skip_missing: Accept a run that looked for files or packages and did not find them.
+        skip_missing: Accept a run that looked for files and did not find them.
         cores: The number of cores that the script uses.
         force: Also run and confirm the steps that are unchanged since their last run.
         plain_run: Also run the script once outside the sandbox, with your environment, and compare the results. Your

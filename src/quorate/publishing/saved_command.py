@@ -26,7 +26,7 @@ _LINE_CHARACTERS_MAX = 100
 _CLOCK_YEARS = range(1971, 2262)
 """In any time zone, a time in these years fits into a positive 64-bit count of nanoseconds."""
 _REPAIR = "correct quorate.toml, or remove it and save the command again with quorate run --save PROGRAM"
-SavedWord = Literal["c-locale", "lost-files", "missing-packages", "no-network", "unsent-variables"]
+SavedWord = Literal["c-locale", "lost-files", "missing-packages", "no-network", "simulated-clock", "unsent-variables"]
 """The words of --allow that hold for every run of a script. The others are decided anew each time."""
 
 

@@ -40,6 +40,8 @@ class Method:
     """Whether a claim counts only with a proof of its run. Proving has its own timeout and price."""
     penalty: ClassVar[str] = ""
     """The sentence about the penalty for a wrong result. If it is empty, the privacy tier's sentence applies."""
+    is_compared: ClassVar[bool] = True
+    """Whether anybody may run the job again to check it, so that it must give the same bytes."""
     is_bought: ClassVar[bool] = True
     """Whether providers run the job. If not, the requester's node runs it, and no agreement may name the method."""
 

@@ -25,6 +25,7 @@ from quorate.client.functions.map_journal import MapJournal
 from quorate.client.keys.keyring import keyring_of
 from quorate.execute.engine import Limits, Task
 from quorate.execute.own_files import build_element_task
+from quorate.files.undo import locate_undo_folder
 from quorate.node.deployment.localnet import Switches
 
 pytestmark = pytest.mark.slow
@@ -128,6 +129,7 @@ def test_only_what_has_changed_is_paid_for_again(run):
     assert list(list_jobs(run("--each '?/*' show.wat"))) == ["c/y.txt"]
     assert [path.name for path in Path("elements/c/y.txt").iterdir()] == ["printed-output.txt"]
     assert b"good" in read_printed("elements/c/y.txt")
+    assert any(b"!" in path.read_bytes() for path in locate_undo_folder().rglob("printed-output.txt"))
 
     shutil.rmtree("elements/a")
     write({"elements/b/x.txt/printed-output.txt": "edited"})

@@ -28,6 +28,7 @@ MEASURING = {
     "elsewhere": "marks = [time.time(), time.time()]\ndef report(a, b): print(b - a)\nreport(*marks)",
     "beside a comparison": "began = time.time(); print(time.time() - began, work() == 1)",
     "compared and printed": "def f(t):\n    d = time.time() - t\n    if d < 9:\n        print(d)\nf(time.time())",
+    "read by a function": "def f(): print(d)\nt = time.time()\nd = time.time() - t\nif d < 9:\n    f()",
     "processor": "print(time.process_time(), work(), time.process_time())",
     "timeit": "print(timeit.timeit(work, number=3))",
     "profile": "cProfile.run('work()')",
@@ -47,6 +48,9 @@ def is_stale(order):
         return True
     return (datetime.now() - order["placed"]).total_seconds() > 60
 print([is_stale(order) for order in orders])
+elapsed = time.monotonic() - began
+if elapsed > 60:
+    print("late")
 """
 BUSY = "import time\nbegan = time.perf_counter()\nsum(range(20_000_000))\nprint(time.perf_counter() - began)\n"
 STUDY = """import optuna
@@ -81,7 +85,7 @@ def test_time_stamps_ages_and_timeouts_are_no_measurements():
 def test_other_pythons_show_a_measurement_too(version):
     write({".python-version": version})
     assert list_durations(IMPORTS + MEASURING["after a loop"]) == ["0"]
-    assert list_durations(IMPORTS + "print(time.time(), datetime.now(), time.time())") == []
+    assert list_durations(IMPORTS + "a = 2.5\nprint(time.time(), datetime.now(), 9 - a, time.time())") == []
 
 
 @pytest.mark.parametrize(
@@ -172,6 +176,11 @@ def test_a_vote_stops_at_a_duration_and_each_fix_works(cli):
         done = cli("run", *options, "busy.py")
         assert (done.code, float(done.out) > 0.02) == (0, True)
     assert "real clock" in cli("receipt", "--bundle", "trusted.zip").err
+
+
+def test_a_script_with_a_deadline_gets_the_real_clock_here(cli):
+    write({"loop.py": BUSY + "while time.perf_counter() - began < 0.1:\n    pass\n"})
+    assert "native" in cli("run", "--here", "loop.py").err
 
 
 def test_a_wait_is_true_unless_computing_would_have_outlasted_it(cli):

@@ -37,6 +37,10 @@ def build(name):
 def read(name):
     return open(f"inbox/{name}").read()
 
+@quorate.job(here=True, dirs=["inbox"])
+def point(name):
+    os.symlink(f"inbox/{name}", f"{name}.link")
+
 @quorate.job(here=True)
 def escape(name):
     with open(name, "w") as file:
@@ -78,6 +82,12 @@ def test_directories_links_and_deletions_arrive(program, runtime, way, tmp_path,
     kept = {path.read_bytes() for path in tmp_path.with_suffix(".cache").rglob("*") if path.is_file()}
     assert {b"first", b"second", b"third"} <= kept
     assert "removed" not in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("way", NATIVE_WAYS)
+def test_a_link_to_an_input_leads_to_it_from_another_directory(program, way):
+    WAYS[way](program["point"].options(runtime="native", out="got"), "ab")
+    assert [Path(f"got/{name}.link").read_text() for name in "ab"] == ["first", "second"]
 
 
 @pytest.mark.parametrize("way", NATIVE_WAYS)

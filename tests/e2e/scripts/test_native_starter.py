@@ -121,11 +121,7 @@ def test_what_a_job_lacks_is_said(source, said):
 @pytest.mark.parametrize(
     ("code", "said"),
     [
-        (b"began = time.perf_counter(); print(time.perf_counter() - began)", ["are not real"]),
-        (b"end = time.time() + 1\nwhile time.time() < end: work()", ["count rounds"]),
-        (b"from time import sleep, monotonic", ["are not real"]),
         (b"random.seed(os.getpid())", ["same in all its runs"]),
-        (b"from timeit import default_timer", ["are not real"]),
         (b"print(datetime.now(), datetime.now() - timedelta(1))", []),
         (b"subprocess.run(['du', '/usr/share'])", ["about the machine"]),
         (b"print(socket.gethostname())", ["about the machine"]),
@@ -137,6 +133,14 @@ def test_a_script_is_told_that_clock_and_machine_are_made_up(code, said, is_nati
     notes = []
     world_parts(RunRequest(program="job.py", note=notes.append), code, (), is_native=is_native)
     assert all(words in note for words, note in zip(said, notes, strict=True))
+
+
+@pytest.mark.parametrize(("is_native", "has_real_clock"), [(True, False), (True, True), (False, False)])
+def test_a_deadline_gets_a_note_only_where_computing_takes_no_time(is_native, has_real_clock):
+    notes = []
+    request = RunRequest(program="job.py", note=notes.append, has_real_clock=has_real_clock)
+    world_parts(request, b"end = time.time() + 1\nwhile time.time() < end: work()", (), is_native=is_native)
+    assert ("count rounds" in "".join(notes)) == (is_native and not has_real_clock)
 
 
 def test_getrandom_is_a_secret_draw():

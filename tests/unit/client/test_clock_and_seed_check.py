@@ -10,7 +10,7 @@ from quorate.errors import BadScript
 
 
 def record_of(*records, **origin):
-    parts = [SimpleNamespace(record=record, files={}, cpu_ms=300) for record in records]
+    parts = [SimpleNamespace(record=record, files={}, cpu_ms=300, ok=True) for record in records]
     return RunRecord(Origin(folder=b"", sent=(), read_ns=0, script="job.py", **origin), parts)
 
 
@@ -31,6 +31,14 @@ def test_a_span_counts_only_if_it_is_longer_than_all_computing(kind):
         with pytest.raises(BadScript, match="leaves out the time of computing"):
             record_of(record).require_complete(None)
         record_of(record, allowed=("simulated-clock",)).require_complete(None)
+
+
+def test_an_uploaded_or_copied_job_is_rejected_for_a_duration_too():
+    record = record_of(b"durations\0" b"0\0")  # fmt: skip
+    assert record.name_acceptance().for_command_line() == "--allow simulated-clock"
+    assert record.lack_error("send it", "accept it").fix == "remove the measurement; or accept it"
+    record.accept(["simulated-clock"], skips_missing=False)
+    assert record.lack_error("send it", "accept it") is None
 
 
 def test_secret_numbers_need_a_secret_seed():

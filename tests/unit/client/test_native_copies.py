@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import importlib
 from pathlib import Path
 
 import pytest
@@ -41,6 +42,7 @@ def with_code(original: OriginalJob, code: str, notes: list[str] | None = None) 
 def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv(host_requirements.VARIABLE, raising=False)
+    importlib.import_module("quorate.client.drafting.native_packing")  # or it would keep the replacement for ever
     monkeypatch.setattr(packing, "lock_packages", lambda *_: pytest.fail("the index was asked"))
     Path("sum.py").write_text("import pandas\n")
     Path("in.csv").write_text("1")
@@ -54,10 +56,11 @@ def test_other_code_keeps_the_edition_the_processor_and_the_lock(edition: int) -
     assert copy.run_input.workspace.name == original.run_input.workspace.name
 
 
-def test_other_code_keeps_the_seed_and_may_not_lack_a_package() -> None:
+def test_other_code_gets_another_seed_and_may_not_lack_a_package() -> None:
     original = sent("sum.py", locked("pandas-1.0", conda=(OLD_PYTHON,)), seed=7)
     copy = with_code(original, "import os\nprint(os.cpu_count())\n")
-    assert (copy.lock, copy.run_settings.seed) == (original.lock, original.run_settings.seed)
+    assert copy.lock == original.lock
+    assert copy.run_settings.seed != original.run_settings.seed
     assert "processor_count" in copy.run_settings.observers
     assert not copy.run_settings.skips_missing
 

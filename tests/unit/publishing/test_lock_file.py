@@ -51,8 +51,8 @@ def test_a_mutated_lock_is_read_or_refused():
 @pytest.mark.parametrize(
     ("text", "words"),
     [
-        ("format = 2", "upgrade Quorate"),
-        ('steps = ["a.py"]', "add format = 1"),
+        ("format = 3", "upgrade Quorate"),
+        ('steps = ["a.py"]', "add format = 2"),
         ('format = 1\nresult.a = { step = "a.py", sha256 = "12" }', "line 2"),
         ('format = 1\n\nindex = "elsewhere"', "line 3"),
         ("format = 1\nsteps = [" + '"a",' * lock_file.LINE_BYTES_MAX + "]", "line 2"),

@@ -130,7 +130,7 @@ function reportCards({ recipe, outcome: { report }, placeholders, files }: Consi
       details.length > 0 && disclosure(countOf(details.length, "more package"), ...details.map(sentence)),
     );
   const warnings = report.warnings.filter((text) => !text.startsWith(PLAIN_RUN_PREFIX));
-  if (hasReadings(recipe)) warnings.push(REPEATED_READINGS);
+  if (hasReadings(recipe) && !warnings.includes(REPEATED_READINGS)) warnings.push(REPEATED_READINGS);
   const plainRun = report.warnings
     .filter((text) => text.startsWith(PLAIN_RUN_PREFIX))
     .map((text) => text.slice(PLAIN_RUN_PREFIX.length));

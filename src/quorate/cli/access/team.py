@@ -237,7 +237,7 @@ async def _wait_and_report(client: Client, original: str, job: str, output: Outp
     origin = client.origin_of(job)
     record = RunRecord(origin, result.elements())
     accept = f"quorate result {short(job)} {record.name_acceptance().for_command_line()}"
-    if lack := record.lack_error(f"copy it again with --file for each file, or accept the result: {accept}"):
+    if lack := record.lack_error("copy it again with --file for each file", f"accept the result: {accept}"):
         raise lack
     lacked = RunRecord(origin and structs.replace(origin, skips_missing=False), result.elements()).lacked()
     if not output.json:

@@ -59,7 +59,7 @@ def _redraft(batch: Batch, order: BatchOrder) -> FileDrafts:
     # The user has agreed to the files that are sent, and the stored digests show that they are still the same.
     draft = partial(draft_each, each_runs, order.words, folder=Path(order.results), here=False, stored=order)
     names = [run.digest for run in runs]
-    if options.container and order.guesses_entrypoint:
+    if options.container and order.is_of_earlier_release:
         direct = dataclasses.replace(options, entrypoint="")
         with contextlib.suppress(errors.UserError):  # the arguments name no program, so the entry point got them
             options = direct if draft(direct).has_any_name(names) else options

@@ -222,7 +222,7 @@ def build_order(
         checkpoint_exit_code=options.checkpoint_exit_code or 0,
         confirm=confirm,
         variables=tuple(list_user_variables()),
-        guesses_entrypoint=False,
+        is_of_earlier_release=False,
     )
 
 

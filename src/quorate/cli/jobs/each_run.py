@@ -170,7 +170,7 @@ def draft_each(
     asked = request
     if stored:  # a batch goes on with the data sets that it began with
         request = dataclasses.replace(request, allow=(*request.allow, OLD_DATA), user_variables=stored.variables)
-    if stored and stored.guesses_entrypoint:  # and with what an earlier release has accepted
+    if stored and stored.is_of_earlier_release:  # and with what an earlier release has accepted
         accepted = (C_LOCALE, *ONCE_SKIPPED) if options.skip_missing else (C_LOCALE,)
         request = dataclasses.replace(request, allow=(*request.allow, *accepted))
     if is_script and stored and request.needed == "ask":

@@ -23,7 +23,7 @@ from quorate.cli.options.usage_errors import WrongUsage
 from quorate.cli.terminal import confirmation, render, standard_input
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
-from quorate.client.drafting.defaults import QUORUM, TRUST, AskedLimits
+from quorate.client.drafting.defaults import QUORUM, AskedLimits
 from quorate.client.drafting.large_inputs import find_data
 from quorate.client.drafting.request_to_job import RunRequest, builder_of, is_function, is_model
 from quorate.client.results.array_elements import lines_of
@@ -222,7 +222,7 @@ def request_of(options: JobOptions, words: Sequence[str], purpose: Purpose = "jo
         one_in=options.one_in,
         allow=options.allow,
         takes_variables=purpose == "job" and not readers,
-        has_real_clock=purpose == "job" and options.proof in (OWN.method, TRUST.method),
+        has_real_clock=purpose == "job" and not method_named(options.proof or "").is_compared,
         public=options.public,
         anonymous=options.anonymous,
         ask=confirmation.asker(),

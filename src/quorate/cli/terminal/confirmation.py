@@ -15,7 +15,7 @@ from quorate.files.operating_system import IS_WINDOWS, is_terminal, open_termina
 from quorate.files.user_notes import RiskyQuestion
 
 OFFER_WAIT_S = 15
-SWITCHES_OF_PUBLISH = ("--force", "--json", "--new-clock", "--plain-run")
+SWITCHES_OF_PUBLISH = ("--force", "--json", "--plain-run")
 
 typed: list[str] = []
 """The current command's arguments. `sys.argv` is wrong in a warm process, which is preloaded before the command."""

@@ -123,8 +123,8 @@ class BatchOrder(msgspec.Struct, frozen=True, kw_only=True):
     """Set if the runs have copies in place of a vote (`client/batches/confirmer.py`)."""
     variables: tuple[str, ...] = ()
     """The names of the user's variables that a script must not look for. A later shell may have others."""
-    guesses_entrypoint: bool = True
-    """Whether 0.8.0 or an earlier release has stored the order. Those could skip the entry point of an image."""
+    is_of_earlier_release: bool = True
+    """Whether 0.8.0 or an earlier release has stored the order. Those had other rules for entry points and losses."""
     code: str = ""
     """The `code` of the runs' drafts. Chains go on without the user's files, from which it follows."""
 

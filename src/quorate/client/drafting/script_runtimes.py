@@ -124,7 +124,7 @@ def prepare_runtimes(
         prefers_native=is_native_better or (first.read is not None and _prefers_native(first.read)),
         forced_by=forced_by,
         is_anonymous=request.anonymous,
-        native_loss="" if is_native_better or first.read is None else _native_loss(first.read),
+        native_loss="" if is_native_better or first.read is None else _native_loss(first.read, request.has_real_clock),
         may_measure_time=first.read is not None and may_measure_time(first.read.code),
     )
 
@@ -167,11 +167,11 @@ def _pack_variant(
     return packing._replace(notes=tuple(notes), older=older)
 
 
-def _native_loss(read: ReadScript) -> str:
+def _native_loss(read: ReadScript, has_real_clock: bool = False) -> str:
     """Return what the script would lose by running natively, or ""."""
     if _SAVES.search(read.code):
         return "quorate.save cannot keep its work when the job is preempted"
-    return "computing does not advance its clock" if runs_until_deadline(read.code) else ""
+    return "computing does not advance its clock" if runs_until_deadline(read.code) and not has_real_clock else ""
 
 
 def _prefers_native(read: ReadScript) -> bool:

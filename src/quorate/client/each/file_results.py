@@ -31,7 +31,7 @@ from quorate.files.disk_names import DiskNames
 from quorate.files.file_formatting import printable, some
 from quorate.files.operating_system import relative_path
 from quorate.files.private import ProcessLock, make_private_folder, world_error
-from quorate.files.undo import hash_place, move_files
+from quorate.files.undo import hash_place, keep_file, move_files, plan_backups
 from quorate.files.user_cache import cache_folder
 from quorate.model.runs.segments import list_folders_above
 from quorate.model.runs.step_array import ELEMENTS_FOLDER
@@ -177,10 +177,9 @@ class FileResults:
         if element.written:
             files[printed] = element.written
         earlier = self._journal.earlier.get(folder, SavedRun(folder))
-        for path in self._list_intact(earlier):
-            _remove(path)
-            if error and earlier.name:
-                self.removed_count += 1
+        _retire(intact := self._list_intact(earlier))
+        if error and earlier.name:
+            self.removed_count += len(intact)
         for name, sha256 in earlier.unfinished.items():
             if _hash_saved(path := self._locate(folder) / name) == sha256:
                 path.unlink()
@@ -291,11 +290,18 @@ def measure_results(elements: Sequence[Element]) -> int:
     return sum(map(measure_content, contents))
 
 
-def _remove(path: Path) -> None:
-    if path.is_symlink() or not path.is_dir():
-        path.unlink()
-    elif not os.listdir(path):
-        path.rmdir()
+def _retire(places: Sequence[Path]) -> None:
+    """Remove a run's earlier results, and keep those that fit for `quorate undo`."""
+    files = [place for place in places if place.is_symlink() or not place.is_dir()]
+    backups = plan_backups(dict.fromkeys(files, b""), needed=())
+    for place in files:
+        if place in backups:
+            keep_file(place, backups[place])
+        else:
+            place.unlink()
+    for place in {*places}.difference(files):
+        if not os.listdir(place):
+            place.rmdir()
 
 
 def _hash_saved(path: Path) -> str | None:

@@ -22,6 +22,7 @@ from quorate.model.buying import WAYS
 from quorate.model.demands import ProofMethod
 from quorate.model.units import HOUR_MS, MIB
 from quorate.privacy.tiers import tier_called
+from quorate.verify.methods import method_named
 
 _Positive = Annotated[int, msgspec.Meta(gt=0)]
 PathName = str | os.PathLike[str]
@@ -152,7 +153,7 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
             seed=self.seed,
             allow=self.allow,
             takes_variables=self.here,
-            has_real_clock=self.here or self.proof == "trust",
+            has_real_clock=self.here or not method_named(self.proof or "").is_compared,
             versions=version_options(self.as_of, self.nearest_versions, packages_from, Path(program).parent),
             public=self.public,
             limits=self.limits,

@@ -27,13 +27,23 @@ def require_sound_run(recorded: Recorded, origin: Origin | None, parts: Sequence
     that others know or can guess. `acceptance` says how to accept the former."""
     if origin is None:
         return
-    if SIMULATED_CLOCK not in origin.list_allowed() and (fault := _find_clock_fault(recorded, parts)):
-        cause, fix = fault
-        message = f"the script {cause}, but a checked job's clock leaves out the time of computing"
-        uncompared = "" if origin.is_project else " or run it with --here or --proof trust, which have the real clock;"
-        raise BadScript(message, field=origin.script, fix=f"{fix};{uncompared} or {acceptance}")
+    if error := describe_false_time(recorded, origin, parts, acceptance):
+        raise error
     if "secret" in recorded and origin.seed_kind == "derived":
         raise describe_known_seed("the script drew secret random numbers", origin.script)
+
+
+def describe_false_time(
+    recorded: Recorded, origin: Origin | None, parts: Sequence[Element], acceptance: str
+) -> BadScript | None:
+    """Return the error for a result that the simulated clock has falsified, unless the user has accepted that."""
+    if origin is None or SIMULATED_CLOCK in origin.list_allowed() or not (fault := _find_clock_fault(recorded, parts)):
+        return None
+    cause, fix = fault
+    if origin.folder and not origin.is_project:
+        fix += "; or run it with --here or --proof trust, which have the real clock"
+    message = f"the script {cause}, but a checked job's clock leaves out the time of computing"
+    return BadScript(message, field=origin.script, fix=f"{fix}; or {acceptance}")
 
 
 def _find_clock_fault(recorded: Recorded, parts: Sequence[Element]) -> tuple[str, str] | None:

@@ -21,7 +21,12 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from quorate.client.records.clock_and_seed_check import UNSEEDED_DRAWS, list_notes, require_sound_run
+from quorate.client.records.clock_and_seed_check import (
+    UNSEEDED_DRAWS,
+    describe_false_time,
+    list_notes,
+    require_sound_run,
+)
 from quorate.client.records.draft_origin import OnUnsent, Origin, Unsent
 from quorate.client.records.network_attempts import describe_attempts, list_attempts, stored_result_error
 from quorate.client.results.array_elements import Element
@@ -485,17 +490,22 @@ class RunRecord:
         return [path for path in paths if not NEVER_LACKED.search(path)]
 
     def name_acceptance(self) -> Options:
-        """Return the options of `quorate result` that accept what `lacked` returns."""
+        """Return the options of `quorate result` that accept what `lack_error` rejects."""
         attempts = self.unreached()
         names = ["skip_missing"] if len(self.lacked()) > len(attempts) else []
-        return Options(*names, allow=[NO_NETWORK] if attempts else [])
+        false_time = describe_false_time(self._texts, self._origin, self._parts, "")
+        losses = {NO_NETWORK: attempts, SIMULATED_CLOCK: false_time}
+        return Options(*names, allow=[word for word, loss in losses.items() if loss])
 
-    def lack_error(self, fix: str) -> UnsentFiles | None:
-        """Return the error for a run that succeeded without something that it looked for. The user of an uploaded or
-        copied job must say whether that matters, since no directory here shows which files exist."""
-        if all(part.ok for part in self._parts) and (lacked := self.lacked()):
-            return UnsentFiles(f"the script looked for {some(lacked)}, which the job did not have", fix=fix)
-        return None
+    def lack_error(self, fix: str, acceptance: str) -> UnsentFiles | BadScript | None:
+        """Return the error for a run that succeeded without true time or something that it looked for. The user of an
+        uploaded or copied job must say whether that matters, since no directory here shows which files exist."""
+        if not all(part.ok for part in self._parts):
+            return None
+        if lacked := self.lacked():
+            message = f"the script looked for {some(lacked)}, which the job did not have"
+            return UnsentFiles(message, fix=f"{fix}, or {acceptance}")
+        return describe_false_time(self._texts, self._origin, self._parts, acceptance)
 
     def right_to_replace(self, path: str, place: Path) -> MayReplace:
         """Return whether the result's file `path` may replace the user's file at `place`. It may not if the job looked

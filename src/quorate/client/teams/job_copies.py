@@ -7,6 +7,7 @@ that its owner has ruled out.
 from __future__ import annotations
 
 import re
+import secrets
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -39,7 +40,7 @@ from quorate.model.runs.run_settings import SETTINGS_FILE, FileTime, RunSettings
 from quorate.model.runs.tensors import TENSORS
 from quorate.model.runs.workspace import PACKAGES, RUN_INPUT, RunFile, RunInput
 from quorate.model.serialization.codec import decode, encode
-from quorate.model.units import AMOUNT_MAX, MIB, MicroCredits, Millis
+from quorate.model.units import AMOUNT_MAX, DIGEST_BYTES, MIB, MicroCredits, Millis
 from quorate.privacy.tier import JobKeys
 from quorate.privacy.tiers import tier_of
 from quorate.scripts.languages.python.starter import starter_settings
@@ -208,6 +209,10 @@ def copy_of(original: OriginalJob, changes: CopyChanges, note: Callable[[str], N
             for path in sorted(original.settings.file_times_ns.keys() & changed):
                 note(f"the script may read modification times, and {path} keeps that of the file that it replaces")
         draft = replace(draft, input=encode(given), arguments=draft.arguments if changes.arguments is None else ())
+    if changed and original.run_settings:  # the same noise before and after a row has changed would reveal that row
+        edited = decode(draft.input, RunInput)
+        settings = msgspec.structs.replace(settings_of(edited.workspace), seed=secrets.token_bytes(DIGEST_BYTES))
+        draft = replace(draft, input=encode(_with_settings(edited, settings)))
     # No file came from this machine, so the result must not replace a local file without the user's consent.
     sent = tuple(_own_files(given))
     return replace(draft, origin=Origin(folder=b"", sent=sent, renamed=sent, read_ns=0), name=original.script)
@@ -356,8 +361,7 @@ def _match_edition(fresh: Draft, original: OriginalJob) -> Draft:
         return replace(fresh, input=encode(msgspec.structs.replace(given, workspace=workspace)))
     if old := original.run_settings:
         given = decode(fresh.input, RunInput)
-        # Keep the sender's --seed, clock and permission to run without a missing package.
-        kept = {"seed": old.seed, "clock_ms": old.clock_ms, "skips_missing": old.skips_missing}
+        kept = {name: getattr(old, name) for name in ("clock_ms", "has_real_clock", "skips_missing")}
         settings = msgspec.structs.replace(settings_of(given.workspace), **kept)
         fresh = replace(fresh, input=encode(_with_settings(given, settings)))
     else:

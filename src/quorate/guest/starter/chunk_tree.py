@@ -37,6 +37,9 @@ def describe_tree(before: "SavedFiles", left: "dict[str, os.stat_result]", files
             else:
                 tree["lost"].append(name)
     present = {*map(working_folder.place, left)}
+    links = ((name, os.path.dirname(working_folder.place(name)), target) for name, target in tree["links"].items())
+    ends = {name: os.path.normpath(os.path.join(folder, target)) for name, folder, target in links}
+    tree["links_to_inputs"] = [name for name, end in ends.items() if end in before.statuses and end in present]
     inputs = (place for place in before.statuses if place.startswith(f"{FOLDER}/") or place in working_folder.sent)
     tree["deleted"] = sorted(_name_of(place) for place in inputs if place not in present and place not in once_filled)
     tree["lost"] = [ascii(name)[1:-1][:LOST_CHARACTERS_MAX] for name in tree["lost"][:LOST_MAX]]

@@ -16,9 +16,12 @@ if TYPE_CHECKING:
 
 REAL_CLOCK = "/dev/job/real-clock"
 _YEAR_S = 31_557_600
+_UPTIME_S = 1_000_000
+"""Each reading is above this, where the monotonic clock starts."""
 _PASSING_ON = ("LOAD_", "CALL", "PRECALL", "BINARY_", "PUSH_NULL")
 """The instructions that may stand between a duration and its comparison."""
 _is_used: "dict[tuple[Any, int], bool]" = {}
+_subtracted: "dict[Any, list[tuple[Any, Any]]]" = {}
 _shortest = [float("inf")]
 
 
@@ -48,13 +51,20 @@ def note_dates(later: "Any", earlier: "Any", started_s: float, now_s: float) -> 
 
 
 def examine_running_code() -> None:
-    """Python 3.11 hides some subtractions from the shim. So there, each one in code that reads the clock counts."""
-    code = sys._getframe(1).f_code
-    if (code, -1) not in _is_used:
-        offsets = [one.offset for one in dis.get_instructions(code) if one.argrepr == "-"]
-        _is_used[code, -1] = any(_is_result_used(code, offset) for offset in offsets)
-    if _is_used[code, -1]:
-        note_duration(0)
+    """Python 3.11 hides some subtractions from the shim. So at each reading, look for one of an earlier reading."""
+    frame = sys._getframe(1)
+    code = frame.f_code
+    if code not in _subtracted:
+        found = list(dis.get_instructions(code))
+        used = (at for at, one in enumerate(found) if one.argrepr == "-" and _is_result_used(code, one.offset))
+        _subtracted[code] = [(found[at - 2], found[at - 1]) for at in used if found[at].opname == "BINARY_OP"]
+    for owner, load in _subtracted[code]:
+        is_attribute = load.opname == "LOAD_ATTR"
+        name = (owner if is_attribute else load).argrepr
+        value = frame.f_locals.get(name, frame.f_globals.get(name))
+        value = getattr(value, "__dict__", {}).get(load.argrepr) if is_attribute else value
+        if type(value) in (int, float) and value > _UPTIME_S:
+            note_duration(0)
 
 
 def _is_reading(moment: "Any", started_s: float, now_s: float) -> bool:
@@ -75,13 +85,21 @@ def _is_result_used(code: "Any", offset: int) -> bool:
     """Return whether the code does more than compare the result of the instruction at this offset."""
     instructions = list(dis.get_instructions(code))
     following = next(one for one in instructions if one.offset > offset)
-    if not following.opname.startswith("STORE_FAST"):
+    if not following.opname.startswith(("STORE_FAST", "STORE_NAME")):
         return not _is_compared(instructions, offset, 1)
     name = _list_names(following)[0]
-    loads = [one for one in instructions if "LOAD_FAST" in one.opname and name in _list_names(one)]
+    if following.opname == "STORE_NAME" and _is_named_within(code, name):
+        return True
+    loads = [one for one in instructions if "LOAD_" in one.opname and name in _list_names(one)]
     return not loads or not all(
         _is_compared(instructions, one.offset, _list_names(one)[::-1].index(name) + 1) for one in loads
     )
+
+
+def _is_named_within(code: "Any", name: str) -> bool:
+    """Return whether a function that this code defines may read the global variable."""
+    inner = (one for one in code.co_consts if isinstance(one, type(code)))
+    return any(name in one.co_names or _is_named_within(one, name) for one in inner)
 
 
 def _is_compared(instructions: "list[Any]", offset: int, depth: int) -> bool:

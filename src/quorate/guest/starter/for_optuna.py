@@ -5,7 +5,10 @@ from typing import Any
 
 from . import part
 
-ENDLESS = "this study would not end, because a checked job's clock is simulated; fix: pass n_trials to optimize()"
+ENDLESS = (
+    "this study might never end, because a checked job's clock is simulated; fix: pass n_trials to optimize(), or run "
+    "it with --here or --proof trust, which have the real clock"
+)
 
 
 def adapt(optuna: Any) -> None:

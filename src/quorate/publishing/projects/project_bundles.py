@@ -25,6 +25,7 @@ from quorate.bundle.format import FailedProcess, RecipeStart, RunReport
 from quorate.bundle.large_folder import locate_large_folder
 from quorate.bundle.reader import open_bundle
 from quorate.bundle.startup_code import read_start
+from quorate.bundle.verify import REPEATED_READINGS
 from quorate.client.draft import Draft
 from quorate.client.local.local_run import core_here
 from quorate.client.local.machine_limits import count_slots
@@ -609,6 +610,8 @@ def _list_reader_warnings(run: ProjectRun, *, has_private_data: bool) -> list[st
     notes += [note for note in packing if isinstance(note, ReaderNote)]
     notes += list_missed_lookups(run)
     shared = dict.fromkeys(note.nameless if has_private_data else note.public for note in notes)
+    if has_private_data and any(step.result.start.readings for step in run.steps):  # the recipe may not show them
+        shared[REPEATED_READINGS] = None
     return [*shared, *RunRecord(None, run.ran.elements).compiler_warnings(), *list_warnings(run.steps)]
 
 

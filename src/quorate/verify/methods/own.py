@@ -7,6 +7,7 @@ from quorate.verify.method import Method
 
 class Own(Method):
     summary = "your own node runs it, as with --here"
+    is_compared = False
     is_bought = False
 
     def unfit_for_contracts(self) -> str:

@@ -7,6 +7,7 @@ from quorate.verify.method import Method
 
 class Trust(Method):
     summary = "one signed result: nobody checks it"
+    is_compared = False
 
 
 METHOD = Trust
