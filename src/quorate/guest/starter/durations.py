@@ -63,7 +63,7 @@ def examine_running_code() -> None:
         name = (owner if is_attribute else load).argrepr
         value = frame.f_locals.get(name, frame.f_globals.get(name))
         value = getattr(value, "__dict__", {}).get(load.argrepr) if is_attribute else value
-        if type(value) in (int, float) and value > _UPTIME_S:
+        if isinstance(value, (int, float)) and value > _UPTIME_S:
             note_duration(0)
 
 
