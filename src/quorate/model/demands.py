@@ -31,6 +31,8 @@ RAY = "ray"
 """With this word, the client does not set `no_ray` in a sealed job."""
 DATA_RANGE = "data-range"
 """With this word, the public plan of a job on secret shares has ranges and decimal places that follow from the data."""
+UNSENT_STATE = "unsent-state"
+"""With this word, a function runs although its job lacks a setting or another state of the calling program."""
 KNOWN_SEED = "known-seed"
 """With this word, numbers that should be secret may come from a seed that others know or can guess."""
 OLD_CLOCK = "old-clock"
@@ -61,7 +63,7 @@ SCRIPT_WORDS = (
     SIMULATED_CLOCK,
 )
 """The words for `allow` that concern a script wherever it runs."""
-CLIENT_WORDS = (CUT_TEXT, RAY, DATA_RANGE, *SCRIPT_WORDS)
+CLIENT_WORDS = (CUT_TEXT, RAY, DATA_RANGE, UNSENT_STATE, *SCRIPT_WORDS)
 """The words for `allow` that only the client acts on. They enter neither a signed job nor a draft's fingerprint."""
 MEASUREMENTS_MAX = 16
 SIMULATED = "sim-"

@@ -457,13 +457,13 @@ def test_cached_input_of_the_caller_stays_at_home(run, sent, monkeypatch, capsys
     assert ("may read input from your machine" in capsys.readouterr().err) == is_noted
 
 
-@pytest.mark.parametrize(
-    ("count", "expected", "said"),
-    [(2, 7, "cached in shop.due are sent"), (10_001, 4, "computes the cached results of shop.due again")],
-)
-def test_a_note_names_a_cache_that_is_sent_or_too_large(run, capsys, count, expected, said):
-    assert run(program(f"list(map(shop.due, range({count}))); shop.FEE = 4", "shop.due(1)")) == expected
-    assert said in capsys.readouterr().err
+def test_an_outdated_cache_is_sent_or_stops_the_call(run, capsys):
+    assert run(program("shop.due(1); shop.FEE = 4", "shop.due(1)")) == 7
+    assert "cached in shop.due are sent" in capsys.readouterr().err
+    change = "list(map(shop.due, range(10_001))); shop.FEE = 5"
+    with pytest.raises(quorate.errors.InvalidField, match=r"shop\.due again.*call shop\.due\.cache_clear"):
+        run(program(change, "shop.due(1)"))
+    assert run(program(f"{change}; shop.due.cache_clear()", "shop.due(1)")) == 5
 
 
 @pytest.mark.parametrize("seed", [None, 5])
@@ -507,11 +507,39 @@ def test_a_connection_on_a_class_and_a_log_file_are_left_to_the_job(run, capsys)
     assert "shop.OUT may have changed" in notes
 
 
-def test_a_note_names_a_module_that_reads_the_command_line(run, capsys, monkeypatch):
-    write({"helper.py": "import sys\nCOUNT = len(sys.argv)\n"})
+def test_a_used_value_from_the_command_line_stops_the_call(run, monkeypatch):
+    helper = "import sys\ndef read(): return sys.argv[1:]\nWORDS = read()\nCOUNT = len(WORDS)\nRATE = 3\n"
+    write({"helper.py": helper + "if __name__ == '__main__':\n    RATE = sys.argv[1]\n"})
     monkeypatch.setattr(sys, "argv", ["main.py", "--fast"])
-    run("import helper\n" + program("pass", "helper.COUNT"))
-    assert "importing helper reads your command line" in capsys.readouterr().err
+    with pytest.raises(quorate.errors.InvalidField, match=r"helper\.COUNT comes from your command line"):
+        run("import helper\n" + program("pass", "helper.COUNT"))
+    assert run("import helper\n" + program("pass", "helper.COUNT"), allow=["unsent-state"]) == 0
+    assert run("import helper\n" + program("pass", "helper.RATE")) == 3
+
+
+def test_a_loop_of_single_calls_does_not_repeat_the_numbers_of_a_seeded_generator(run):
+    source = """
+        import quorate, shop
+
+        @quorate.job(**OPTIONS)
+        def draw(name):
+            return shop.DICE.random() if name == "seeded" else shop.NOISE.random()
+
+        RESULT = len({draw(NAME) for _ in range(2)})
+    """
+    with pytest.raises(quorate.FunctionFailed, match=r"the same random numbers as another.*unsent-state"):
+        run(source.replace("NAME", "'seeded'"))
+    assert run(source.replace("NAME", "'seeded'"), allow=["unsent-state"]) == 1
+    assert run(source.replace("NAME", "'fresh'")) == 2
+    assert run(source.replace("NAME", "'fresh'"), seed=4) == 1
+
+
+def test_a_setting_below_the_call_stops_nothing():
+    start = "import quorate, string\n@quorate.job\ndef f(n): string.digits\n"
+    write({"main.py": start + "f.map([])\nstring.digits = string.digits\nf.map([])\n"})
+    with pytest.raises(quorate.errors.InvalidField, match="line 5") as stop:
+        runpy.run_path(str(Path.cwd() / "main.py"))
+    assert [entry.lineno + 1 for entry in stop.traceback if Path(entry.path).name == "main.py"] == [6]
 
 
 def test_a_package_that_is_installed_into_any_directory_is_not_the_users_own(monkeypatch):

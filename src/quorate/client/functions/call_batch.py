@@ -22,6 +22,7 @@ from quorate.errors import InvalidField, JobError, QuorateError, WorldError
 from quorate.files.recorded_texts import list_recorded_texts
 from quorate.guest.drawn_generators import RECORD_KIND
 from quorate.home.config import home_folder
+from quorate.model.demands import UNSENT_STATE
 from quorate.model.outcome import Receipt
 from quorate.model.responses.views import JobView
 from quorate.verify.confirmation.state import CONFIRM
@@ -31,6 +32,8 @@ if TYPE_CHECKING:
     from quorate.client.functions.stored_calls import BatchReader, JobReader
 
 R = TypeVar("R")
+FirstDraws = dict[str, object]
+"""For each state of a random generator, the first call that was seen to draw from it."""
 
 
 class FunctionCalls(Generic[R]):
@@ -42,9 +45,17 @@ class FunctionCalls(Generic[R]):
     """
 
     def __init__(
-        self, calls: PackedCalls, options: FunctionOptions, class_named: Callable[[str], type] | None = None
+        self,
+        calls: PackedCalls,
+        options: FunctionOptions,
+        class_named: Callable[[str], type] | None = None,
+        first_draws: FirstDraws | None = None,
     ) -> None:
         self._prepare(calls.name, len(calls.inputs), options, class_named)
+        if first_draws is not None:  # the single calls of a function share it, because they may be those of a loop
+            self._first_draws = first_draws
+            # With a named seed, the user asks that the same arguments give the same numbers.
+            self._identity = self._identity if options.seed is None else hash(calls.inputs[0])
         self._calls: PackedCalls | None = calls
         self._begin(calls, range(self._count))
 
@@ -61,8 +72,8 @@ class FunctionCalls(Generic[R]):
         self._arrivals: list[int] = []
         self._unsaved: list[tuple[list[int], RunRecord]] = []
         self._noted: set[str] = set()
-        self._first_draws: dict[str, str] = {}
-        """For each state of a random generator, the index of the first call that was seen to draw from it."""
+        self._first_draws: FirstDraws = {}
+        self._identity: object = object()
         self._awaited: Sequence[int] = range(count)
         self._parts: MapParts | BatchReader | JobReader | None = None
         self._batch: Batch | None = None
@@ -336,13 +347,15 @@ class FunctionCalls(Generic[R]):
 
     def _find_repeated_draw(self, name: str, element: Element) -> FunctionFailed | None:
         """Return the error for a call that drew the numbers of another, which no call of a plain loop would do."""
+        if UNSENT_STATE in self._options.allow:
+            return None
         for state, _, place in (text.partition(" ") for text in list_recorded_texts(element.record, RECORD_KIND)):
-            if self._first_draws.setdefault(state, place) != place:
+            if self._first_draws.setdefault(state, (self._identity, place)) != (self._identity, place):
                 message = (
                     "this call drew the same random numbers as another, from a generator that was seeded before it"
                 )
                 fix = "create and seed the generator inside the function, from one of its arguments"
-                return FunctionFailed(message, field=name, fix=fix)
+                return FunctionFailed(message, field=name, fix=f"{fix}, or pass allow=[{UNSENT_STATE!r}]")
         return None
 
     def _save_all(self) -> None:

@@ -21,7 +21,7 @@ from typing import Any, Generic, Literal, Never, ParamSpec, TypeVar, Unpack, ove
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.request_to_job import builder_of, python_runnable
 from quorate.client.functions.argument_classes import OwnClasses, require_returnable
-from quorate.client.functions.call_batch import FunctionCalls
+from quorate.client.functions.call_batch import FirstDraws, FunctionCalls
 from quorate.client.functions.call_drafts import PackedCalls
 from quorate.client.functions.caller_state.state_changes import ModuleSnapshot, StateChanges, list_sent_modules
 from quorate.client.functions.excerpt import Excerpt
@@ -31,7 +31,7 @@ from quorate.client.functions.source_excerpt import excerpt_of, origin_of
 from quorate.errors import InvalidField, TooLarge, WrongArguments
 from quorate.guest.calling import CALLER_STATE, FUNCTION, PLAIN_VALUES
 from quorate.guest.values import NoPlainValue, pack
-from quorate.model.demands import ProofMethod
+from quorate.model.demands import UNSENT_STATE, ProofMethod
 from quorate.model.runs.workspace import PACKAGES, RunFile
 from quorate.scripts.languages.python.script import Script
 
@@ -123,7 +123,8 @@ def job(
         public: Do not encrypt: everyone on the network can read the arguments, files and results. Default: False.
         privacy: `enclave` runs the job in an enclave, which its operator cannot inspect. Default: the providers that
             run the job can read its data.
-        allow: Weaker or simulated components that you accept, such as `sim-enclave`.
+        allow: Weaker or simulated components that you accept, such as `sim-enclave`. With `unsent-state`, the function
+            runs although its job lacks a setting, the command line or the state of a generator of your program.
         measurements: With `privacy="enclave"`, the launch measurements (in hexadecimal) of the enclave images that you
             trust. Requires `allow=["untested-enclave"]`.
         proof: How the result is checked; see `Builder.proof`. With `confirm`, the calls run as a detached map.
@@ -176,6 +177,8 @@ class JobFunction(Generic[P, R]):
         self._name = inspect.unwrap(function).__name__
         self._signature = inspect.signature(function, follow_wrapped=not inspect.isfunction(function))
         self._noted: set[str] = set()
+        self._first_draws: dict[bool, FirstDraws] = {False: {}, True: {}}
+        """What the single calls have drawn, by the option `here`, because a trial here may precede the same job."""
 
     def __call__(self, /, *arguments: P.args, **keywords: P.kwargs) -> R:
         """Run the function as one job, and wait for its return value.
@@ -374,10 +377,12 @@ class JobFunction(Generic[P, R]):
         excerpt, state = self._cut_with_state(classes)
         origin = self._origin
         text = excerpt.text
-        for line in excerpt.settings:
-            self._note(
-                f"{origin.name}, line {line}: this setting does not reach the job; fix: move it into {self._name}"
-            )
+        for line, has_effect in excerpt.settings:
+            message = f"the setting in line {line} of {origin.name} does not reach the job"
+            if has_effect:
+                self._require_allowance(message, f"repeat that line inside {self._name}")
+            else:
+                self._note(f"{self._name}: {message}; if the result depends on it, repeat it inside the function")
         package = inspect.unwrap(self._function).__globals__.get("__package__") or ""
         values = {**excerpt.values, "__package__": package}
         if state:
@@ -395,7 +400,8 @@ class JobFunction(Generic[P, R]):
         calls = PackedCalls(self._name, inputs, builder_for, is_map, is_awaited, is_detached)
         if len(inputs) > FEW_CALLS and not (is_detached or calls.may_use_chunks(self._options)):
             self._note(f"{self._name}: submit_map starts a Python for each call; the option parts=1 is much faster")
-        return FunctionCalls(calls, self._options, classes.class_named)
+        draws = None if is_map else self._first_draws[self._options.here]
+        return FunctionCalls(calls, self._options, classes.class_named, draws)
 
     def _cut_with_state(self, classes: OwnClasses) -> tuple[Excerpt, bytes]:
         """Return the function's source, and the changes that the program has made to the modules that are sent with it.
@@ -427,9 +433,16 @@ class JobFunction(Generic[P, R]):
                     self._read_later_cells([value])
                     excerpt = cut(value)
                     further.append(value)
+        for message, fix in changes.differences:
+            self._require_allowance(message, fix)
         for note in changes.notes:
             self._note(f"{self._name}: {note}")
         return excerpt, state
+
+    def _require_allowance(self, message: str, fix: str) -> None:
+        """Raise InvalidField for a known difference between the job and its caller, unless the user accepts that."""
+        if UNSENT_STATE not in self._options.allow:
+            raise InvalidField(message, field=self._name, fix=f"{fix}, or pass allow=[{UNSENT_STATE!r}]")
 
     def _read_later_cells(self, values: Collection[object]) -> bool:
         """Read a notebook again if the job would otherwise get an outdated definition, and return whether it did."""

@@ -5,6 +5,13 @@ from __future__ import annotations
 from typing import NamedTuple
 
 
+class Setting(NamedTuple):
+    """A line that configures a library, and whether the function is known to compute something else without it."""
+
+    line: int
+    has_effect: bool
+
+
 class Excerpt(NamedTuple):
     """The source that defines a function, and the plain values that the function expects among its globals.
 
@@ -15,7 +22,7 @@ class Excerpt(NamedTuple):
 
     text: str
     values: dict[str, object]
-    settings: list[int]
+    settings: list[Setting]
     objects: dict[str, object]
     imported: list[str]
     described: list[str]

@@ -19,8 +19,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from quorate.client.functions.caller_state.object_graph import ObjectGraph, list_own_modules
+from quorate.client.functions.caller_state.object_graph import ObjectGraph
 from quorate.client.functions.excerpt import Excerpt
+from quorate.client.functions.library_settings import list_settings
 from quorate.errors import InvalidField
 from quorate.guest.values import NoPlainValue, pack
 
@@ -126,7 +127,7 @@ class _Cutter:
         future = [each for each in self._module if isinstance(each, ast.ImportFrom) and each.module == "__future__"]
         text = _lay_out([*future, *sorted(self._taken, key=_place)], self._origin.text)
         objects = {name: value for name, value in self._seen.items() if name not in self._values}
-        settings = list(self._settings())
+        settings = list(list_settings(self._tree, self._taken, self._function.__globals__))
         return Excerpt(
             text + "".join(imports), self._values, settings, objects, self._imported, self._described, self._added
         )
@@ -192,25 +193,6 @@ class _Cutter:
                 fix=fix,
             )
         return f"import {module} as _module_of_an_argument\n" if module else ""
-
-    def _settings(self) -> Iterator[int]:
-        """Yield the lines that configure a library which the function uses, such as by a seed. They are not sent."""
-        for node in self._tree.body:
-            match node:
-                case ast.Assign([ast.Attribute() | ast.Subscript() as target]):
-                    changed = ast.unparse(target)
-                case ast.Expr(ast.Call(ast.Attribute(owner, method))) if method.startswith(("seed", "set")):
-                    changed = ast.unparse(owner)
-                case _:
-                    continue
-            name = re.split(r"\W", changed)[0]
-            if name in self._seen.keys() - self._values and not self._is_own(self._seen[name]):
-                yield node.lineno
-
-    def _is_own(self, value: object) -> bool:
-        """Return whether the value is the user's own module, class or function, or an instance of such a class."""
-        module = value.__name__ if inspect.ismodule(value) else getattr(value, "__module__", "builtins")
-        return module == self._function.__globals__.get("__name__") or module in list_own_modules()
 
     def _resolve(self, node: ast.expr) -> object:
         if isinstance(node, ast.Call):

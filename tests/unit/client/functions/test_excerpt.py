@@ -117,12 +117,30 @@ def test_what_would_differ_in_the_job_is_refused(top_of, text, said) -> None:
         quorate.job(top_of(text))()
 
 
-def test_a_setting_that_stays_at_home_gets_one_warning(top_of, capsys) -> None:
-    source = "import string\nstring.digits = string.digits\nclass Rates: tax = 1\nRates.tax = 2\nA = {}\nA[1] = 2\n"
-    top = quorate.job(top_of(source + "def top(n): string.digits, Rates.tax, A"))
+@pytest.mark.parametrize(
+    ("setting", "expression", "has_effect"),
+    [
+        ("import string\nstring.digits = string.digits", "string.digits", True),
+        ("from decimal import Decimal, getcontext\ngetcontext().prec = getcontext().prec", "Decimal(n) / 3", True),
+        ("import random\nrandom.seed(None)", "random.random()", True),
+        ("from random import seed, gauss\nseed(None)", "gauss(0, 1)", True),
+        ("import random\nrandom.seed(None)", "random.Random(n).random()", False),
+        ("import logging\nlogging.root.level = logging.root.level", "logging.info(n)", False),
+        ("import sys\nsys.setrecursionlimit(sys.getrecursionlimit()); sys.path[0] = sys.path[0]", "sys.path", False),
+        ("import random\nrandom.seed(None)", "random.seed(n); random.random()", None),
+        ("import string, math\nstring.digits = string.digits", "math.pi", None),
+        ("from math import *\nA = {}; A[1] = 2", "A, sin(n)", None),
+        ("class Rates: tax = 1\nRates.tax = 2", "Rates.tax", None),
+    ],
+)
+def test_a_setting_that_stays_at_home_stops_if_it_has_an_effect(top_of, capsys, setting, expression, has_effect):
+    top = quorate.job(top_of(f"{setting}\ndef top(n): {expression}"))
+    if has_effect:
+        with pytest.raises(InvalidField, match=r"line 2 of mine\.py does not reach the job.*unsent-state"):
+            top.map([])
+        top = top.options(allow=["unsent-state"])
     assert top.map([]) == top.map([])
-    (warning,) = capsys.readouterr().err.splitlines()
-    assert "mine.py, line 2: this setting does not reach the job" in warning
+    assert capsys.readouterr().err.count("does not reach the job") == (has_effect is False)
 
 
 def test_wrong_arguments_and_options_are_refused_before_anything_is_sent(top_of) -> None:

@@ -20,6 +20,7 @@ from pathlib import Path, PosixPath
 from types import BuiltinMethodType, CodeType, FunctionType, GeneratorType, MethodType, ModuleType, SimpleNamespace
 from typing import Any, NamedTuple
 
+from quorate.client.functions.caller_state.command_line import list_argument_globals
 from quorate.client.functions.caller_state.container_writes import follow_writes
 from quorate.client.functions.caller_state.function_caches import Entry, list_entries, may_read_input
 from quorate.client.functions.caller_state.module_imports import ModuleImports
@@ -112,6 +113,7 @@ class StateChanges:
 
     `missing` lists the functions and classes that a change refers to and the job lacks. Those whose ids are in
     `refused` cannot be added. `notes` warn where the job uses its own object, because the caller's cannot be sent.
+    `differences` has a message and a fix for each value that is known to be another in the job.
     """
 
     def __init__(
@@ -119,6 +121,7 @@ class StateChanges:
     ) -> None:
         self.missing: list[Any] = []
         self.notes: list[str] = []
+        self.differences: list[tuple[str, str]] = []
         self._snapshot = snapshot
         self._excerpt = excerpt
         self._folder = str(folder)
@@ -162,10 +165,8 @@ class StateChanges:
             is_used = old.kind == "leaf" and key in self._wanted.objects
             if is_used and old.digest != self._now.node_of(old.value).digest and self._is_kept(old.value):
                 self._note_doubt(self._paths[key][0])
-        for name, module in self._modules.items() if sys.argv[1:] else ():
-            if top_level_usage(read_source(module)).names & {"argv", "parse_args", "parse_known_args"}:
-                message = f"importing {name} reads your command line, which does not reach the job"
-                self.notes.append(f"{message}; fix: pass those values to the function")
+        if sys.argv[1:]:
+            self._find_argument_globals()
         changes = self._rebound_imports()
         caches = [name for name, value in self._excerpt.objects.items() if id(value) in self._changed_caches]
         for name in [*self._excerpt.described, *caches]:
@@ -174,6 +175,16 @@ class StateChanges:
         if changes:
             edits.append((self._add("at", [(_HOME,)]), False, changes))
         return pack(({_HOME, *self._modules}, self._table, edits)) if edits else b""
+
+    def _find_argument_globals(self) -> None:
+        """Add a difference for each used global that the job's import would compute from an empty command line."""
+        for name, module in self._modules.items():
+            for member in sorted(list_argument_globals(read_source(module))):
+                is_read = (id(module), ("attribute", member)) in self._wanted.slots
+                value = vars(module).get(member)
+                if is_read or (type(value) not in ATOMS and id(value) in self._wanted.objects):
+                    message = f"{name}.{member} comes from your command line, which does not reach the job"
+                    self.differences.append((message, "pass its value to the function as an argument"))
 
     # What the job makes itself ----------------------------------------------------------------------------------------
 
@@ -328,7 +339,12 @@ class StateChanges:
             chosen = [entry for entry in chosen if is_modified and type(entry[2]) not in ATOMS]
         if (entries is None or len(chosen) < len(entries)) and id(cache.value) in self._wanted.objects:
             name = _name(self._paths[id(cache.value)][0])
-            self.notes.append(f"the job computes the cached results of {name} again, because {reason}")
+            message = f"the job computes the cached results of {name} again, because {reason}"
+            if entries is None and self._is_stale_cache(cache, roots):
+                fix = f"call {name}.cache_clear() before the job"
+                self.differences.append((f"{message}, and a value that they depend on has changed", fix))
+            else:
+                self.notes.append(message)
         self._entries[id(cache.value)] = chosen
         return chosen
 
@@ -595,9 +611,6 @@ class StateChanges:
         if node.kind == "leaf" and (not is_doubted or self._is_seeded.get(id(value))):
             with suppress(NoPlainValue):
                 if (number := self._describe_random(value, path)) is not None:
-                    self.notes.append(
-                        f"each call starts from the state that the random generator {_name(path)} has now"
-                    )
                     return number
         if (named := self._describe_named(value)) is not None:
             return named
