@@ -60,6 +60,12 @@ def test_variables_and_paths_that_only_the_author_has_are_named_without_values(a
     author.require_same_rerun()
 
 
+def test_a_variable_that_compiled_code_reads_for_the_script_stops_the_run(author):
+    write({"a.py": "import ctypes\nprint(bool(ctypes.CDLL(None).getenv(b'STUDY_MODE')))"})
+    author.refuse("a.py", "--env STUDY_MODE")
+    assert author.publish("--env STUDY_MODE a.py").out == "True\n"
+
+
 def test_readers_get_only_a_count_if_a_name_may_come_from_withheld_data(author):
     write({"a.py": "import ctypes\nctypes.CDLL(None).getenv(open('key.txt', 'rb').read())\nprint(7)"})
     write({"key.txt": "STUDY_MODE"})

@@ -84,6 +84,14 @@ def test_a_variable_counts_that_only_a_sourced_file_reads(typed, line):
         assert typed("run --here --dir lib job.sh").out == "0.01\n"
 
 
+@pytest.mark.parametrize(("name", "printed"), [("'THRESHOLD'", "0.01\n"), ("'threshold'.upper()", "None\n")])
+def test_a_variable_that_a_library_reads_counts_if_the_script_names_it(typed, name, printed):
+    library = "read = eval('lambda name: os.getenv(name)', {'os': os, '__file__': '/usr/lib/library.py'})"
+    write({"job.py": f"import os\n{library}\ndef name(): return {name}\nprint(read(name()))"})
+    with native_visible():
+        assert typed("run --here --runtime native job.py").out.endswith(printed)
+
+
 def test_variables_that_are_only_set_or_harmless_stop_nothing(typed, monkeypatch):
     monkeypatch.setenv("USER", "ada")
     write({"job.py": "import os\n# os.getenv('THRESHOLD')\nos.environ['THRESHOLD'] = '1'\nprint(os.getenv('USER'))"})

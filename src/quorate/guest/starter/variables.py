@@ -20,7 +20,7 @@ def begin(_: None) -> None:
         try:
             return look_up(self, name)
         except KeyError:
-            if _is_own_call():
+            if _is_own_call() or _is_named_by_caller(os.fsdecode(name)):
                 note("variables", os.fsdecode(name))
             raise
 
@@ -39,4 +39,28 @@ def _is_own_call() -> bool:
         if frame.f_code.co_name == "copy":  # such a copy is for a child process
             return False
         frame = frame.f_back
-    return not frame.f_globals.get("__file__", frame.f_code.co_filename).startswith(("/usr/", PACKAGES, OWN_FILE))
+    return _is_own(frame)
+
+
+def _is_named_by_caller(name: str) -> bool:
+    """Return whether a library looks on behalf of the script, as click does for `envvar="MODE"`.
+
+    Providers vote on the record, so this depends only on the stack. A library's own lookups may depend on its threads.
+    """
+    frame: Any = sys._getframe(2)
+    while frame:
+        code = frame.f_code
+        if not code.co_filename.startswith("<frozen") and _is_own(frame) and _has_text(code.co_consts, name):
+            return True
+        frame = frame.f_back
+    return False
+
+
+def _has_text(constants: "Any", text: str) -> bool:
+    inner = (getattr(one, "co_consts", one) for one in constants)
+    return any(_has_text(one, text) if type(one) is tuple else type(one) is str and one == text for one in inner)
+
+
+def _is_own(frame: "Any") -> bool:
+    file = frame.f_globals.get("__file__") or frame.f_code.co_filename
+    return not str(file).startswith(("/usr/", PACKAGES, OWN_FILE))

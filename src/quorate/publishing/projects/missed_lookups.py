@@ -11,9 +11,12 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
+from quorate.bundle.code_files import is_code
+from quorate.client.records.draft_origin import Unsent
 from quorate.execute.native.edition_starter import settings_of
 from quorate.files.file_formatting import plural, printable, some
 from quorate.files.user_notes import LACKED_BY_JOB, ReaderNote, note_unsent_variables
+from quorate.model.runs.workspace import PACKAGES
 from quorate.publishing.projects.project_results import ProjectRun
 from quorate.scripts.excluded_files import has_secret_name
 from quorate.scripts.settings.user_variables import list_user_variables
@@ -47,6 +50,19 @@ def list_missed_lookups(run: ProjectRun) -> Iterator[ReaderNote]:
             _describe_paths(paths, public=[path for path in paths if not _is_private(path)]),
             _describe_paths(paths, public=[]),
         )
+
+
+def list_named_variables(run: ProjectRun) -> list[Unsent]:
+    """Return the user's variables that a process looked for in vain, and whose names the project's code quotes.
+
+    The starter sees only Python and R. Names that the code lacks are the affair of libraries, and stop nothing.
+    """
+    origin = run.draft.origin
+    names = set(origin.unsent_variables if origin else ()).intersection(_list_variables(run))
+    paths = (path for path in run.inputs if names and is_code(path) and not path.startswith(PACKAGES))
+    code = (content for path in paths if isinstance(content := run.view.tree.files.get(path), bytes))
+    quoted = {word.decode() for content in code for word in re.findall(rb"""["'](\w+)(?=["'])""", content)}
+    return [Unsent("", name, is_variable=True) for name in sorted(names & quoted)]
 
 
 def _describe_paths(paths: list[str], public: list[str]) -> str:

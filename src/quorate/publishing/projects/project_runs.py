@@ -72,7 +72,7 @@ from quorate.publishing.projects.array_checks import list_warnings, require_comb
 from quorate.publishing.projects.author_results import report_differences
 from quorate.publishing.projects.figure_files import find_figure_files
 from quorate.publishing.projects.host_checks import require_none_sought
-from quorate.publishing.projects.missed_lookups import list_missed_lookups
+from quorate.publishing.projects.missed_lookups import list_missed_lookups, list_named_variables
 from quorate.publishing.projects.outside_files import offer_copies
 from quorate.publishing.projects.project_lock import open_project_record
 from quorate.publishing.projects.project_packages import ProjectPackages
@@ -214,6 +214,8 @@ class Project:
         if reason := self._change_sandboxes(run) or self._add_found_code(run):
             raise RunAgain(self._used, reason=reason)
         checked.require_complete(draft.on_unsent)
+        if draft.on_unsent and (variables := list_named_variables(run)):
+            draft.on_unsent(variables)
         is_ok = run.ran.elements[0].ok
         if is_ok and len(run.steps) < len(StepChain(run.task).groups):
             self._accepts_lack = True
