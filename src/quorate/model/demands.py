@@ -51,7 +51,10 @@ LOST_FILES = "lost-files"
 """With this word, a run counts although it has left something that a result cannot contain, such as a pipe."""
 SIMULATED_CLOCK = "simulated-clock"
 """With this word, a run counts although its result depends on a clock that leaves out the time of computing."""
+PUBLIC_PASSWORD = "public-password"
+"""With this word, a public job may have code in which a URL seems to contain a password."""
 SCRIPT_WORDS = (
+    PUBLIC_PASSWORD,
     KNOWN_SEED,
     OLD_CLOCK,
     OLD_DATA,

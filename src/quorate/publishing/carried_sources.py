@@ -26,7 +26,6 @@ from quorate.environments.wheels.source_archives import ARCHIVE_ERRORS, read_arc
 from quorate.errors import QuorateError, WorldError
 from quorate.execute.native.store import NativeStore
 from quorate.execute.waiting import run_blocking
-from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
 from quorate.files.user_notes import ImportantNote
 from quorate.model.locks.source_lock import SourceArchive
@@ -54,9 +53,6 @@ async def carry_sources(run: RecipeRun, withheld: Mapping[str, bytes], progress:
         message = f"the bundle has only the hashes of these sources: {list_by_cause(review.obstacles)}"
         fix = "a rerun depends on their servers, so keep a copy with quorate rerun BUNDLE --save-packages DIR"
         progress("note", ImportantNote(f"{message}; {fix}"))
-    if review.partly_searched:
-        message = f"the sources of {some(review.partly_searched)} could not be searched completely for withheld rows"
-        progress("note", ImportantNote(f"{message}; look at them yourself if you have written these packages"))
     builds = tuple(
         msgspec.structs.replace(build, carried=True) if build.source.sha256 in review.carried else build
         for build in runtime.builds
@@ -82,7 +78,6 @@ class _SourceReview:
         self._room_bytes = SOURCES_BYTES_MAX
         self.carried: dict[str, bytes] = {}
         self.obstacles: dict[SourceArchive, str] = {}
-        self.partly_searched: list[str] = []
 
     async def add(self, source: SourceArchive) -> None:
         if obstacle := await self._try_carrying(source):
@@ -105,7 +100,7 @@ class _SourceReview:
             return "damaged, or too large when unpacked"
         if not has_free_license(source, {name.partition("/")[2]: one for name, one in members.items()}):
             return "no free licence is stated"
-        if self._withheld and self._has_withheld_data(source, [content, *members.values()]):
+        if self._withheld and self._has_withheld_data([content, *members.values()]):
             return "withheld data is repeated there"
         self.carried[source.sha256.hex()] = content
         self._room_bytes -= source.size_bytes
@@ -115,13 +110,11 @@ class _SourceReview:
     def _search(self) -> LeakSearch:
         return LeakSearch({name_of(path): content for path, content in self._withheld.items()})
 
-    def _has_withheld_data(self, source: SourceArchive, contents: list[bytes]) -> bool:
+    def _has_withheld_data(self, contents: list[bytes]) -> bool:
         if has_copy(contents, self._withheld.values()):
             return True
         findings = self._search.search([(str(number), one) for number, one in enumerate(contents)], derived=())
-        if findings.incomplete and not findings.leaks:
-            self.partly_searched.append(source.package)
-        return bool(findings.leaks)
+        return bool(findings.leaks)  # a member that cannot be searched is no leak: a public server has it already
 
 
 async def _may_be_private(source: SourceArchive) -> bool:

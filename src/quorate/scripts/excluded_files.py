@@ -5,14 +5,19 @@ from __future__ import annotations
 import glob
 import os
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import pairwise
 from pathlib import Path
 
+from quorate.errors import Fix, Options, PolicyRefused
 from quorate.files.file_formatting import some
+from quorate.files.job_paths import name_of
 from quorate.files.operating_system import IS_WINDOWS, is_link, with_slashes
 from quorate.files.user_notes import ImportantNote
+from quorate.guest.calling import FUNCTION
+from quorate.model.demands import PUBLIC_PASSWORD
+from quorate.model.runs.workspace import PACKAGES, RunFile
 from quorate.model.text_encodings import as_utf8
 
 RESULTS_FOLDER = ".quorate-results"
@@ -145,6 +150,22 @@ def is_secret(file: Path, within: Path) -> bool:
         return may_be_key and file.is_file() and bool(re.search(PRIVATE_KEY, file.read_bytes()))
     except OSError:
         return False
+
+
+def require_no_password_in_code(files: Iterable[RunFile]) -> None:
+    """Raise PolicyRefused if the user's code has a password in a URL. Among the packages, only a function is theirs."""
+    code = (
+        file
+        for file in files
+        if (file.path == PACKAGES + FUNCTION if file.path.startswith(PACKAGES) else _is_code(Path(file.path)))
+    )
+    if paths := [file.path for file in code if has_password_in_address(file.content)]:
+        names = ["the function" if path.startswith(PACKAGES) else name_of(path) for path in paths]
+        message = f"{some(names)} seems to have a password in a URL, and everyone on the network can read a public job"
+        fix = Fix(
+            "remove it, or omit ", Options("public"), "; if it is no secret, add ", Options(allow=[PUBLIC_PASSWORD])
+        )
+        raise PolicyRefused(message, field="public", fix=fix)
 
 
 def has_password_in_address(content: bytes) -> bool:
