@@ -165,7 +165,8 @@ func TestAPythonScript(t *testing.T) {
 	result, err := owner().run(script.Files(map[string][]byte{"in": []byte("go")}).Trust())
 	refused(t, fault.UnsentFiles)(result, err)
 	offline := "import urllib.request\ntry: urllib.request.urlopen('http://rates.example/')\nexcept Exception: pass"
-	refused(t, fault.UnsentFiles)(owner().run(Python([]byte(offline), "python-small").Trust()))
+	_, err = owner().run(Python([]byte(offline), "python-small").Trust())
+	equal(t, err.(*fault.Error).Field, "network")
 	must.Get(owner().run(Python([]byte("import tempfile; tempfile.TemporaryFile()"), "python-small").Trust()))
 	equal(t, string(result.Files()["out"]), "GO")
 	equal(t, result.Text(), "9223372036854775807 False\n")

@@ -149,11 +149,14 @@ func (c *Client) result(ctx context.Context, job knownJob, view values.JobView) 
 
 // reviewed takes the starter's record out of the result. The result of a script that lacked something comes with an error.
 func reviewed(result *Result) (*Result, error) {
-	lacked := firstLack(result.Runs)
+	field, lacked := "network", firstLack(result.Runs, "hosts")
+	if lacked == "" { // the network comes first, so that a caller who accepts missing files does not accept it too
+		field, lacked = "files", firstLack(result.Runs, "missing")
+	}
 	if result.Runs = withoutRecord(result.Runs...); lacked == "" || !result.OK() {
 		return result, nil
 	}
-	err := fault.UnsentFiles.In("files", "the script looked for %.200q, which the job did not have", lacked)
+	err := fault.UnsentFiles.In(field, "the script looked for %.200q, which the job did not have", lacked)
 	return result, err.WithFix("send it, or ignore fault.UnsentFiles and use the result that comes with it")
 }
 

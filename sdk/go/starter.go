@@ -80,8 +80,9 @@ func withoutRecord(runs ...values.ElementOutcome) []values.ElementOutcome {
 
 var neverLacked = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(starter().NeverLacked) })
 
-// firstLack returns a file or host that a run looked for in vain, or "". A record alternates between a kind and a text.
-func firstLack(runs []values.ElementOutcome) string {
+// firstLack returns what a run looked for in vain, among "hosts" or "missing" files, or "".
+// A record alternates between a kind and a text.
+func firstLack(runs []values.ElementOutcome, sought string) string {
 	for _, run := range runs {
 		place := slices.IndexFunc(run.Files, func(file values.RunFile) bool { return file.Path == starter().Record })
 		if place < 0 {
@@ -89,9 +90,9 @@ func firstLack(runs []values.ElementOutcome) string {
 		}
 		for words := strings.Split(string(run.Files[place].Content), "\x00"); len(words) > 1; words = words[2:] {
 			kind, text := words[0], strings.TrimLeft(words[1], "/")
-			if kind == "sockets" {
+			if kind == "sockets" && sought == "hosts" {
 				return "the network"
-			} else if (kind == "missing" || kind == "hosts") && !neverLacked().MatchString(text) {
+			} else if kind == sought && !neverLacked().MatchString(text) {
 				return text
 			}
 		}

@@ -152,7 +152,10 @@ export async function script({ home }) {
   await assert.rejects(q.wait(id), { name: "UnsentFiles", message: /looked for "no"/ });
   await assert.rejects(q.result(id), { name: "UnsentFiles" });
   const offline = "import urllib.request\ntry: urllib.request.urlopen('http://rates.example/')\nexcept Exception: pass";
-  await assert.rejects(runner(q)(python(offline, "python-small").trust()), { message: /rates.example/ });
+  const unreached = await q.submit(python(offline, "python-small").trust());
+  await assert.rejects(q.wait(unreached, { skipMissing: true }), { message: /rates.example/ });
+  assert.ok((await q.result(unreached, { allow: ["no-network"] })).ok);
+  await assert.rejects(q.result(id, { allow: ["no-network"] }), { message: /looked for "no"/ });
   await runner(q)(python("import tempfile; tempfile.TemporaryFile()", "python-small").trust());
   const result = await q.wait(id, { skipMissing: true });
   assert.deepEqual([result.text(), result.files().size, result.voted], ["9223372036854775807 False\n", 1, false]);

@@ -22,7 +22,7 @@ import { checkDraw, wrapsFor } from "./draws.js";
 import { type Keyring, unlessBadSeal } from "./keyring.js";
 import { channelOpening, juryJob, providerNamed, requireSold } from "./market.js";
 import { contractOf } from "./programs.js";
-import { type KnownJob, Result, firstGood, opened } from "./results.js";
+import { type Acceptance, type KnownJob, Result, firstGood, opened } from "./results.js";
 import { type SealedJob, seal, sealModule, sealsModule } from "./sealing.js";
 import { type ServiceReply, type ServiceRequest, serviceNamed, servicesOf, visit } from "./services.js";
 import { errorNamed } from "./wire.js";
@@ -43,8 +43,6 @@ export interface LiveText {
 
 /** The signal ends the waiting, and not the job. */
 type Patience = { readonly signal?: AbortSignal };
-/** With `skipMissing`, a script's result is accepted although it looked for a file or the network in vain. */
-type Acceptance = { readonly skipMissing?: boolean };
 
 const INLINE_BYTES_MAX = 256 * 1024;
 const [DRAW_WAIT_MS, WAIT_MS] = [500n, 10_000n];
@@ -169,7 +167,7 @@ export class Client {
   }
 
   /** Waits until the job is settled. Throws the JobError that ended a job without a result, or UnsentFiles. */
-  async wait(job: string, { signal, skipMissing }: Patience & Acceptance = {}): Promise<Result> {
+  async wait(job: string, { signal, ...acceptance }: Patience & Acceptance = {}): Promise<Result> {
     let view = await this.#view(job, signal);
     const [id, known] = [view.job, await this.#known(view.job, signal)];
     // The process that submitted it may have died before the draw.
@@ -179,14 +177,14 @@ export class Client {
       [view] = (await this.door.ask("wait", { body }, signal)).jobs;
       need(view?.job === id, "the node answered about another job");
     }
-    return new Result(known.job, ...(await this.#opened(view, known, "result", signal)), view, skipMissing);
+    return new Result(known.job, ...(await this.#opened(view, known, "result", signal)), view, acceptance);
   }
 
   /** The result without waiting. Throws NotFinished or UnsentFiles. */
-  async result(job: string, { skipMissing }: Acceptance = {}): Promise<Result> {
+  async result(job: string, acceptance: Acceptance = {}): Promise<Result> {
     const view = await this.#view(job);
     const known = await this.#known(view.job);
-    return new Result(known.job, ...(await this.#opened(view, known, "result")), view, skipMissing);
+    return new Result(known.job, ...(await this.#opened(view, known, "result")), view, acceptance);
   }
 
   /** What the program wrote to standard error, as the members agreed. It may hold control characters. */

@@ -66,6 +66,22 @@ export async function firstGood(
   throw last;
 }
 
+/** A script's result is accepted although it looked in vain for a file (`skipMissing`), or for the network. */
+export type Acceptance = { readonly skipMissing?: boolean; readonly allow?: readonly "no-network"[] };
+
+function requireNoLack(job: string, runs: readonly ElementOutcome[], { skipMissing, allow }: Acceptance): void {
+  const [file] = runs.flatMap((run) => lackedBy(run, "missing"));
+  const [host] = runs.flatMap((run) => lackedBy(run, "hosts"));
+  const isOffline = host !== undefined && !allow?.includes("no-network");
+  if (!isOffline && (file === undefined || skipMissing)) return;
+  const lacked = JSON.stringify((isOffline ? host : file).slice(0, 200));
+  const options = [file !== undefined && "skipMissing: true", host !== undefined && 'allow: ["no-network"]'];
+  throw new UnsentFiles(`the script looked for ${lacked}, which the job did not have`, {
+    field: isOffline ? "network" : "files",
+    fix: `send it, or accept the result with wait("${job.slice(0, 12)}", { ${options.filter(Boolean).join(", ")} })`,
+  });
+}
+
 /** What the program gave. A program that failed has a result too, whose `ok` is false. */
 export class Result {
   readonly job: string;
@@ -81,7 +97,7 @@ export class Result {
   readonly #network: string;
   readonly #tag: Bytes;
 
-  constructor(job: Job, outcome: Outcome, plain: Bytes, { agreed, setbacks }: JobView, skipMissing = false) {
+  constructor(job: Job, outcome: Outcome, plain: Bytes, { agreed, setbacks }: JobView, acceptance: Acceptance = {}) {
     const { elements, network, proof } = job.core;
     let runs: readonly ElementOutcome[];
     if (elements > 1) {
@@ -100,15 +116,7 @@ export class Result {
     this.job = hex(valueDigest(job));
     this.status = this.#runs.find(({ status }) => status !== "success")?.status ?? "success";
     this.ok = this.status === "success";
-    const [lacked] = this.ok && !skipMissing ? runs.flatMap(lackedBy) : [];
-    if (lacked !== undefined)
-      throw new UnsentFiles(
-        `the script looked for ${JSON.stringify(lacked.slice(0, 200))}, which the job did not have`,
-        {
-          field: "files",
-          fix: `send it, or accept the result with wait("${this.job.slice(0, 12)}", { skipMissing: true })`,
-        },
-      );
+    if (this.ok) requireNoLack(this.job, runs, acceptance);
     this.voted = proof.replicas > 1;
     this.vote = this.voted
       ? `${agreed} of ${agreed + setbacks.length} agree`

@@ -33,14 +33,14 @@ export const withoutRecord = (run: ElementOutcome): ElementOutcome => ({
   files: run.files.filter(({ path }) => path !== STARTER.record),
 });
 
-/** The files and hosts that the run looked for in vain. Its record alternates between a kind and a text. */
-export function lackedBy({ files }: ElementOutcome): string[] {
+/** The files or the hosts that the run looked for in vain. Its record alternates between a kind and a text. */
+export function lackedBy({ files }: ElementOutcome, sought: "missing" | "hosts"): string[] {
   const words = new TextDecoder().decode(files.find(({ path }) => path === STARTER.record)?.content).split("\0");
   const lacked: string[] = [];
   for (let at = 0; at + 1 < words.length; at += 2) {
     const [kind, text] = [words[at], words[at + 1].replace(/^\/+/, "")];
-    if (kind === "sockets") lacked.push("the network");
-    else if (["missing", "hosts"].includes(kind) && !NEVER_LACKED.test(text)) lacked.push(text);
+    if (kind === "sockets" && sought === "hosts") lacked.push("the network");
+    else if (kind === sought && !NEVER_LACKED.test(text)) lacked.push(text);
   }
   return lacked;
 }
