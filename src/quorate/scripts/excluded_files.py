@@ -15,7 +15,6 @@ from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
 from quorate.files.operating_system import IS_WINDOWS, is_link, with_slashes
 from quorate.files.user_notes import ImportantNote
-from quorate.guest.calling import FUNCTION
 from quorate.model.demands import PUBLIC_PASSWORD
 from quorate.model.runs.workspace import PACKAGES, RunFile
 from quorate.model.text_encodings import as_utf8
@@ -154,18 +153,15 @@ def is_secret(file: Path, within: Path) -> bool:
 
 def require_no_password_in_code(files: Iterable[RunFile]) -> None:
     """Raise PolicyRefused if the user's code has a password in a URL. Among the packages, only a function is theirs."""
-    code = (
-        file
-        for file in files
-        if (file.path == PACKAGES + FUNCTION if file.path.startswith(PACKAGES) else _is_code(Path(file.path)))
-    )
-    if paths := [file.path for file in code if has_password_in_address(file.content)]:
-        names = ["the function" if path.startswith(PACKAGES) else name_of(path) for path in paths]
-        message = f"{some(names)} seems to have a password in a URL, and everyone on the network can read a public job"
-        fix = Fix(
-            "remove it, or omit ", Options("public"), "; if it is no secret, add ", Options(allow=[PUBLIC_PASSWORD])
-        )
-        raise PolicyRefused(message, field="public", fix=fix)
+    for file in files:
+        is_package = file.path.startswith(PACKAGES)
+        is_own = file.path.endswith("function.value") if is_package else _is_code(Path(file.path))
+        if is_own and has_password_in_address(file.content):
+            name = "the function" if is_package else some([name_of(file.path)])
+            message = f"{name} seems to have a password in a URL, and everyone on the network can read a public job"
+            allowance = Options(allow=[PUBLIC_PASSWORD])
+            fix = Fix("remove it, or omit ", Options("public"), "; if it is no secret, add ", allowance)
+            raise PolicyRefused(message, field="public", fix=fix)
 
 
 def has_password_in_address(content: bytes) -> bool:
