@@ -53,9 +53,9 @@ class FunctionCalls(Generic[R]):
     ) -> None:
         self._prepare(calls.name, len(calls.inputs), options, class_named)
         if first_draws is not None:  # the single calls of a function share it, because they may be those of a loop
-            self._first_draws = first_draws
+            self._first_draws: FirstDraws = first_draws
             # With a named seed, the user asks that the same arguments give the same numbers.
-            self._identity = self._identity if options.seed is None else hash(calls.inputs[0])
+            self._identity: object = object() if options.seed is None else hash(calls.inputs[0])
         self._calls: PackedCalls | None = calls
         self._begin(calls, range(self._count))
 
@@ -72,8 +72,8 @@ class FunctionCalls(Generic[R]):
         self._arrivals: list[int] = []
         self._unsaved: list[tuple[list[int], RunRecord]] = []
         self._noted: set[str] = set()
-        self._first_draws: FirstDraws = {}
-        self._identity: object = object()
+        self._first_draws = {}
+        self._identity = object()
         self._awaited: Sequence[int] = range(count)
         self._parts: MapParts | BatchReader | JobReader | None = None
         self._batch: Batch | None = None
@@ -349,8 +349,9 @@ class FunctionCalls(Generic[R]):
         """Return the error for a call that drew the numbers of another, which no call of a plain loop would do."""
         if UNSENT_STATE in self._options.allow:
             return None
-        for state, _, place in (text.partition(" ") for text in list_recorded_texts(element.record, RECORD_KIND)):
-            if self._first_draws.setdefault(state, (self._identity, place)) != (self._identity, place):
+        for state, _, index in (text.partition(" ") for text in list_recorded_texts(element.record, RECORD_KIND)):
+            place = self._identity, index
+            if self._first_draws.setdefault(state, place) != place:
                 message = (
                     "this call drew the same random numbers as another, from a generator that was seeded before it"
                 )

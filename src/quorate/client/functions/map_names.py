@@ -15,6 +15,7 @@ from quorate.client.drafting.runtime_choice import in_oldest_edition
 from quorate.client.functions.options import FunctionOptions
 from quorate.crypto.digests import blob_digest
 from quorate.execute.starter_packing import GUEST_PACKAGE, STARTER
+from quorate.model.demands import SCRIPT_WORDS, UNSENT_STATE
 from quorate.model.runs.run_settings import SETTINGS_FILE, RunSettings
 from quorate.model.runs.workspace import RunFile, RunInput, Workspace
 from quorate.model.serialization.codec import decode, encode
@@ -57,7 +58,9 @@ def name_part(program: Digest, workspace: Workspace, places: Sequence[int], chun
 def _chosen_options(options: FunctionOptions) -> dict[str, str]:
     """Return the options that differ from their defaults, so that new options in later releases change no name."""
     defaults = msgspec.structs.asdict(FunctionOptions())
-    given = sorted(msgspec.structs.asdict(options).items())
+    # These words only lift a stop, so a map that has stopped goes on under its name, and does not pay again.
+    allowed = [word for word in options.allow if word not in (UNSENT_STATE, *SCRIPT_WORDS)]
+    given = sorted((msgspec.structs.asdict(options) | {"allow": allowed}).items())
     return {name: ascii(value) for name, value in given if value != defaults[name]}
 
 

@@ -8,6 +8,8 @@ import textwrap
 import pytest
 
 import quorate
+from quorate.client.functions.map_names import _chosen_options
+from quorate.client.functions.options import FunctionOptions
 from quorate.client.functions.source_excerpt import excerpt_of, origin_of
 from quorate.errors import InvalidField, WrongArguments
 from quorate.guest.values import pack, unpack
@@ -141,6 +143,11 @@ def test_a_setting_that_stays_at_home_stops_if_it_has_an_effect(top_of, capsys, 
         top = top.options(allow=["unsent-state"])
     assert top.map([]) == top.map([])
     assert capsys.readouterr().err.count("does not reach the job") == (has_effect is False)
+
+
+def test_lifting_a_stop_does_not_rename_a_map() -> None:
+    assert _chosen_options(FunctionOptions(allow=["unsent-state", "no-network"])) == {}
+    assert _chosen_options(FunctionOptions(allow=["ray", "unsent-state"])) == {"allow": "['ray']"}
 
 
 def test_wrong_arguments_and_options_are_refused_before_anything_is_sent(top_of) -> None:
