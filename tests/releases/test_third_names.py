@@ -62,7 +62,7 @@ def folder(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     monkeypatch.chdir(made.name)
     monkeypatch.setenv("HOME", "/nonexistent")
     monkeypatch.delenv(host_requirements.VARIABLE, raising=False)
-    monkeypatch.setattr(decorator, "FunctionCalls", lambda calls, options, _: (calls, options))
+    monkeypatch.setattr(decorator, "FunctionCalls", lambda calls, options, *_: (calls, options))
     Path("draws.py").write_text(MAP)
     Path("one.py").write_text(SCRIPT)
     Path("maps").mkdir()
