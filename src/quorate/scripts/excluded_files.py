@@ -5,14 +5,18 @@ from __future__ import annotations
 import glob
 import os
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import pairwise
 from pathlib import Path
 
+from quorate.errors import Fix, Options, PolicyRefused
 from quorate.files.file_formatting import some
+from quorate.files.job_paths import name_of
 from quorate.files.operating_system import IS_WINDOWS, is_link, with_slashes
 from quorate.files.user_notes import ImportantNote
+from quorate.model.demands import PUBLIC_PASSWORD
+from quorate.model.runs.workspace import PACKAGES, RunFile
 from quorate.model.text_encodings import as_utf8
 
 RESULTS_FOLDER = ".quorate-results"
@@ -145,6 +149,19 @@ def is_secret(file: Path, within: Path) -> bool:
         return may_be_key and file.is_file() and bool(re.search(PRIVATE_KEY, file.read_bytes()))
     except OSError:
         return False
+
+
+def require_no_password_in_code(files: Iterable[RunFile]) -> None:
+    """Raise PolicyRefused if the user's code has a password in a URL. Among the packages, only a function is theirs."""
+    for file in files:
+        is_package = file.path.startswith(PACKAGES)
+        is_own = file.path.endswith("function.value") if is_package else _is_code(Path(file.path))
+        if is_own and has_password_in_address(file.content):
+            name = "the function" if is_package else some([name_of(file.path)])
+            message = f"{name} seems to have a password in a URL, and everyone on the network can read a public job"
+            allowance = Options(allow=[PUBLIC_PASSWORD])
+            fix = Fix("remove it, or omit ", Options("public"), "; if it is no secret, add ", allowance)
+            raise PolicyRefused(message, field="public", fix=fix)
 
 
 def has_password_in_address(content: bytes) -> bool:
