@@ -515,6 +515,9 @@ def test_a_used_value_from_the_command_line_stops_the_call(run, monkeypatch):
         run("import helper\n" + program("pass", "helper.COUNT"))
     assert run("import helper\n" + program("pass", "helper.COUNT"), allow=["unsent-state"]) == 0
     assert run("import helper\n" + program("pass", "helper.RATE")) == 3
+    write({"settings.py": "import sys\nWORDS = []\nWORDS.extend(sys.argv[1:])\n"})
+    with pytest.raises(quorate.errors.InvalidField, match="importing settings passes on your command line"):
+        run("import settings\n" + program("pass", "len(settings.WORDS)"))
 
 
 def test_a_loop_of_single_calls_does_not_repeat_the_numbers_of_a_seeded_generator(run):

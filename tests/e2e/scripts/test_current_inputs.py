@@ -92,6 +92,16 @@ def test_a_variable_that_a_library_reads_counts_if_the_script_names_it(typed, na
         assert typed("run --here --runtime native job.py").out.endswith(printed)
 
 
+def test_a_public_job_with_a_password_in_an_imported_module_stops_before_paying(network, typed):
+    write({"job.py": "import db; print(len(db.URL))", "db.py": "URL = 'postgres://ada:gull4711@db.invalid/x'"})
+    before = count_jobs(network)
+    said = " ".join(typed(f"{RUN} --public job.py", is_refused=True).err.split())
+    assert "db.py seems to have a password" in said
+    assert "gull4711" not in said
+    assert count_jobs(network) == before
+    assert typed(f"{RUN} --public --allow public-password job.py").out == typed(f"{RUN} job.py").out == "36\n"
+
+
 def test_variables_that_are_only_set_or_harmless_stop_nothing(typed, monkeypatch):
     monkeypatch.setenv("USER", "ada")
     write({"job.py": "import os\n# os.getenv('THRESHOLD')\nos.environ['THRESHOLD'] = '1'\nprint(os.getenv('USER'))"})

@@ -103,7 +103,7 @@ def test_native_calls_get_and_leave_executable_bits(program, way):
 
 @pytest.mark.parametrize("runtime", ["python-small", "native"])
 def test_the_calls_of_a_chunk_that_only_read_change_nothing(program, runtime, monkeypatch):
-    monkeypatch.setenv("HOME", "/home/reader")  # the job makes this directory
+    monkeypatch.setenv("HOME", "/srv/reader")  # the job makes this directory
     before = {*Path().rglob("*")}
     assert WAYS["chunks"](program["read"].options(runtime=runtime), "abc") == ["first", "second", "third"]
     assert {*Path().rglob("*")} == before

@@ -183,7 +183,7 @@ def _choose_destination(options: LaterResultOptions) -> Destination:
 def _require_complete(record: RunRecord, options: LaterResultOptions) -> None:
     record.accept(options.allow, skips_missing=options.skip_missing)
     record.require_complete(None)
-    if error := record.lack_error("start it again with what it lacked, or accept the result: add --skip-missing"):
+    if error := record.lack_error("start it again with what it lacked", "accept the result: add --skip-missing"):
         raise error
 
 

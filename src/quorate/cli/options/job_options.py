@@ -342,7 +342,7 @@ class JobOptions(TableOptions):
     network. missing-packages: it lacks a package or a program, and goes on. c-locale: it names a locale, and gets the
     locale C. lost-files: the program leaves what a result cannot contain, such as a pipe. old-clock:
     a project keeps the clock that an earlier release has saved. public-password: with --public, code has a password in
-    a URL. Repeatable."""
+    a URL. simulated-clock: a checked script measures a duration, which is then too short. Repeatable."""
     measurement: Annotated[tuple[str, ...], Parameter(group=CHECKED), Scope(PROVIDERS & ~Mode.MODEL)] = ()
     """With --privacy enclave: use only SEV-SNP or TDX machines with this launch measurement, in hex. Repeatable. This
     has never run on real hardware, so it needs --allow untested-enclave."""

@@ -45,12 +45,13 @@ from quorate.files.file_formatting import some
 from quorate.files.job_paths import JobFolders
 from quorate.files.script_source import command_source, python_source
 from quorate.files.user_notes import ImportantNote, ProgressNote
+from quorate.model.demands import PUBLIC_PASSWORD
 from quorate.model.locks.environment_lock import PYTHON_2_VERSION
 from quorate.model.runs.large_files import LocalFile
 from quorate.model.runs.run_settings import STEPS_MAX
 from quorate.model.runs.vote_patterns import require_patterns
 from quorate.model.runs.workspace import InputTree, RunFile, Workspace, path_problem
-from quorate.scripts.excluded_files import Sieve
+from quorate.scripts.excluded_files import Sieve, require_no_password_in_code
 from quorate.scripts.job_files import FoundFile, Named, gather_files, listed, placed, read_files
 from quorate.scripts.languages.octave.language import OCTAVE_VARIABLE
 from quorate.scripts.languages.python.entry_points import is_python, script_of, start_of
@@ -296,6 +297,8 @@ def _build_workspace(
         if sent != file and file.content not in (python_source(sent.content), command_source(sent.content)):
             fix = "give it another name: --file NAME=PATH"
             raise InvalidField(f"{file.path} would overwrite a file of the program", field="file", fix=fix)
+    if request.public and request.readers and PUBLIC_PASSWORD not in request.allow:
+        require_no_password_in_code(files.values())
     files |= clean_started_scripts(runnable.steps, files, request.arguments)
     files |= {path: RunFile(path, content) for path, content in request.downloads.items()}
     job, lanes = JobFolders(), None

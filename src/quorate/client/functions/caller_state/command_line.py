@@ -7,6 +7,8 @@ import re
 from contextlib import suppress
 
 _READ = re.compile(r"\bsys\.argv\b(?!\[0\])|\.parse_(known_)?args\(\)|^from sys import .*\bargv\b")
+EFFECT = ""
+"""Stands for what a call with the arguments does, which may be to change any global."""
 
 
 def list_argument_globals(source: str) -> set[str]:
@@ -26,6 +28,8 @@ def list_argument_globals(source: str) -> set[str]:
             readers.add(statement.name)
         elif isinstance(statement, ast.ImportFrom):
             readers.add("argv")
+        elif isinstance(statement, ast.Expr) and _READ.search(ast.unparse(statement)):
+            found.add(EFFECT)
         else:
             targets = (node for node in nodes if isinstance(getattr(node, "ctx", None), ast.Store))
             found.update(re.split(r"\W", ast.unparse(target))[0] for target in targets)

@@ -20,7 +20,7 @@ from pathlib import Path, PosixPath
 from types import BuiltinMethodType, CodeType, FunctionType, GeneratorType, MethodType, ModuleType, SimpleNamespace
 from typing import Any, NamedTuple
 
-from quorate.client.functions.caller_state.command_line import list_argument_globals
+from quorate.client.functions.caller_state.command_line import EFFECT, list_argument_globals
 from quorate.client.functions.caller_state.container_writes import follow_writes
 from quorate.client.functions.caller_state.function_caches import Entry, list_entries, may_read_input
 from quorate.client.functions.caller_state.module_imports import ModuleImports
@@ -182,7 +182,10 @@ class StateChanges:
             for member in sorted(list_argument_globals(read_source(module))):
                 is_read = (id(module), ("attribute", member)) in self._wanted.slots
                 value = vars(module).get(member)
-                if is_read or (type(value) not in ATOMS and id(value) in self._wanted.objects):
+                if member == EFFECT:
+                    message = f"importing {name} passes on your command line, which does not reach the job"
+                    self.differences.append((message, "pass those values to the function as arguments"))
+                elif is_read or (type(value) not in ATOMS and id(value) in self._wanted.objects):
                     message = f"{name}.{member} comes from your command line, which does not reach the job"
                     self.differences.append((message, "pass its value to the function as an argument"))
 
