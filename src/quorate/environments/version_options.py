@@ -5,13 +5,14 @@ from __future__ import annotations
 import os
 import re
 import subprocess
+from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import NamedTuple
 
-from quorate.errors import InvalidField, MissingPackage, Options, UnreadableFile
+from quorate.errors import Fix, InvalidField, MissingPackage, Options, UnreadableFile
 from quorate.files.file_formatting import some
-from quorate.files.user_notes import DateNote
+from quorate.files.user_notes import DateNote, VersionNote
 
 GIT_S = 10  # the time limit for one git command
 YEARS = (2000, 2999)  # the first and the last year that --as-of accepts
@@ -29,6 +30,27 @@ ACTIVATED = "activated"
 
 class UnmetPin(MissingPackage):
     """A version that the project pins is unavailable. Callers must not fall back to another version or runtime."""
+
+
+class Mismatch(VersionNote):
+    """A difference from the user's own installation that stops a job, and is a note with `--nearest-versions`."""
+
+    __slots__ = ("cause", "fix")
+    cause: str
+    fix: str
+
+    def __new__(cls, cause: str, fix: str, public: str = "", details: tuple[str, ...] = ()) -> Mismatch:
+        note = str.__new__(cls, f"{cause}; fix: {fix}")
+        note.cause, note.fix, note.public, note.details = cause, fix, public or cause, details
+        return note
+
+
+def refuse_mismatches(notes: Iterable[str]) -> None:
+    """Raise UnmetPin for the first `Mismatch` among the notes."""
+    for note in notes:
+        if isinstance(note, Mismatch):
+            fix = Fix(f"{note.fix}; or accept the difference with ", NEAREST)
+            raise UnmetPin(note.cause, field="dependencies", fix=fix)
 
 
 class VersionOptions(NamedTuple):

@@ -167,7 +167,7 @@ def _find_obstacle(saved: SavedCommand, typed: Mapping[str, Any]) -> str:
     lists = [saved.packages_from] if saved.packages_from and not names_environment(saved.packages_from) else []
     paths = [placed(name)[1] for name in (*saved.file, *saved.dir, *lists)]
     absent = [str(path) for path in paths if not path.exists()]
-    absent += [name for name in saved.env if "=" not in name and name not in os.environ]
+    absent += [name for name in saved.env if "=" not in name and _find_variable(name) is None]
     return f"{some(absent)} is missing" if absent else ""
 
 
@@ -206,10 +206,18 @@ def _read_variable(entry: str) -> tuple[str, str]:
     name, equals, value = _require_text("env", entry).partition("=")
     if not name:
         raise InvalidField("the environment variable has no name", field="env", fix="pass --env NAME=value")
-    if not equals and name not in os.environ:
+    found = value if equals else _find_variable(name)
+    if found is None:
         message = f"the environment variable {name[:40]} is not set in this shell"
         raise InvalidField(message, field="env", fix="pass --env NAME=value")
-    return name, value if equals else _require_text("env", os.environ[name])
+    return name, _require_text("env", found)
+
+
+def _find_variable(name: str) -> str | None:
+    """Return the user's value of a variable. That of an R script may be in .Renviron."""
+    from quorate.scripts.settings.file_variables import read_renviron  # few commands name a variable
+
+    return os.environ[name] if name in os.environ else read_renviron().get(name)
 
 
 def _require_text(option: str, word: str) -> str:

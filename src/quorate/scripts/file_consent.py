@@ -21,13 +21,14 @@ from quorate.files.operating_system import is_link, relative_path
 from quorate.model.demands import MISSING_PACKAGES
 from quorate.model.runs.workspace import FILES_MAX
 from quorate.scripts.excluded_files import is_secret
-from quorate.scripts.job_files import AS_ARCHIVE, FoundFile, is_below, named_as
+from quorate.scripts.job_files import AS_ARCHIVE, FoundFile, is_below, named_as, placed
 from quorate.scripts.tracked_files import find_tracked
 
 if TYPE_CHECKING:
     from quorate.scripts.request import RunRequest
 
-OPTIONS_MAX = 8  # with more options to pass, the error may suggest --send-needed instead
+OPTIONS_MAX = 8  # with more options to pass, the error may suggest --send-needed or --dir instead
+_HEARSAY = "named only by the providers"
 
 
 class Need(NamedTuple):
@@ -107,7 +108,7 @@ def _why_confirm(need: Need) -> str:
     if need.is_outside:
         return "outside this directory"
     is_sensitive = not need.is_stated and any(is_secret(file.source, Path()) for file in need.files)
-    return "keys or credentials" if is_sensitive else "named only by the providers" if need.is_hearsay else ""
+    return "keys or credentials" if is_sensitive else _HEARSAY if need.is_hearsay else ""
 
 
 def _is_guarded(place: Path) -> bool:
@@ -120,14 +121,17 @@ def _files_of(needs: Iterable[Need]) -> list[FoundFile]:
     return list({file.path: file for need in needs for file in need.files}.values())
 
 
-def _describe_needs(needs: Sequence[Need]) -> str:
+def _describe_needs(needs: Sequence[Need], *, is_question: bool = True) -> str:
     """Describe the needs by their names, number of files and size.
 
-    Names with a warning come first, so that the list never shortens them to "and 3 more".
+    Names with a warning come first, so that the list never shortens them to "and 3 more". Only where an answer
+    gives consent does that include every file for which the providers' word is the only doubt.
     """
     names = {need.shown: _why_confirm(need) or _warning(need) for need in needs}
     careful = [f"{name} [{doubt}]" for name, doubt in names.items() if doubt]
-    shown = some([*careful, *(name for name, doubt in names.items() if not doubt)], max(5, len(careful)))
+    careful.sort(key=lambda text: text.endswith(f"[{_HEARSAY}]"))
+    count = sum(bool(doubt) and (is_question or doubt != _HEARSAY) for doubt in names.values())
+    shown = some([*careful, *(name for name, doubt in names.items() if not doubt)], max(5, count))
     files = _files_of(needs)
     return f"{shown} ({plural(len(files), 'file')}, {file_size(sum(file.size_bytes for file in files))})"
 
@@ -163,21 +167,38 @@ def missed_modules_error(script: str, modules: Sequence[str], *, is_function: bo
     return UnsentFiles(message, fix=Fix(f"{fix}; or accept the result with ", Options(allow=[MISSING_PACKAGES])))
 
 
+def _list_options(request: RunRequest, needs: Sequence[Need]) -> list[tuple[str, str]]:
+    """Return the options that send the files, with their directory in place of many that only the providers name."""
+    groups: dict[str, list[Need]] = {}
+    for need in needs:
+        if _why_confirm(need) == _HEARSAY and need.files:
+            groups.setdefault(posixpath.dirname(need.files[0].path), []).append(need)
+    sent = {placed(named)[0] for named in request.folders}  # --dir has left out what such a directory still lacks
+    folders = {}
+    for path, group in groups.items():
+        if len(group) > OPTIONS_MAX and path not in sent:
+            folders |= dict.fromkeys((need.shown for need in group), ("dir", common_name(_files_of(group))))
+    own = ([folders[need.shown]] if need.shown in folders else need.typed or need.options for need in needs)
+    return list(dict.fromkeys(option for options in own for option in options))
+
+
 def _unsent_error(
     request: RunRequest, script_name: str, needs: Sequence[Need], doubtful: Sequence[Need]
 ) -> UnsentFiles:
-    options = list(dict.fromkeys(option for need in doubtful for option in need.typed or need.options))
+    options = _list_options(request, doubtful)
     words = [word for option, named in options for word in (f"--{option}", named)]
     if len(options) > OPTIONS_MAX and request.needed == "ask" and request.readers:
-        named = (option for need in needs if _why_confirm(need) for option in need.typed or need.options)
+        named = _list_options(request, [need for need in needs if _why_confirm(need)])
         words = ["--send-needed", *(word for option, value in named for word in (f"--{option}", value))]
     readers = f". {request.readers} if you send them" if request.readers else ""
-    what = f"{script_name} reads {_describe_needs(doubtful)}, which the job does not have{readers}"
+    what = f"{script_name} reads {_describe_needs(doubtful, is_question=False)}, which the job does not have{readers}"
     if request.command_with:
         way = "pass --skip-missing in place of --send-needed" if request.needed == "send" else "add --skip-missing"
         if request.is_project and "--send-needed" not in (command := request.command_with(["--skip-missing"])):
             way = f"run `{command}`"  # `publish` does not have that option
-        return UnsentFiles(what, fix=f"to run without them, {way}; to send them, type: {request.command_with(words)}")
+        has_more = not set(options) <= {option for need in doubtful for option in need.typed or need.options}
+        sent = "them with the rest of their directory" if has_more else "them"
+        return UnsentFiles(what, fix=f"to run without them, {way}; to send {sent}, type: {request.command_with(words)}")
     lists = {
         "files": [
             *(os.fspath(named) for named in request.files),

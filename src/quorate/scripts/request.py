@@ -96,6 +96,8 @@ class RunRequest:
     """Whether a native script gets the machine's clock. Only a run that nobody compares may have that."""
     user_variables: Sequence[str] | None = None
     """The names from `list_user_variables`, if this process has not got the user's environment, as on a host."""
+    is_of_old_batch: bool = False
+    """Whether the job continues a batch of an earlier release, and so keeps the environment that the batch has had."""
     time_zone: str | None = None
     """For a project: the time zone to use instead of the local one, unless the variable TZ is given."""
     hidden_seed: int | None = field(default=None, repr=False)

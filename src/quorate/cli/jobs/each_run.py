@@ -172,7 +172,7 @@ def draft_each(
         request = dataclasses.replace(request, allow=(*request.allow, OLD_DATA), user_variables=stored.variables)
     if stored and stored.guesses_entrypoint:  # and with what an earlier release has accepted
         accepted = (C_LOCALE, *ONCE_SKIPPED) if options.skip_missing else (C_LOCALE,)
-        request = dataclasses.replace(request, allow=(*request.allow, *accepted))
+        request = dataclasses.replace(request, allow=(*request.allow, *accepted), is_of_old_batch=True)
     if is_script and stored and request.needed == "ask":
         request = dataclasses.replace(request, needed="send")
     if runs[0].sweep and not is_script and request.needed == "send":  # here it only covers the runs' own files

@@ -105,7 +105,7 @@ class NativeJob:
         require_consent(self._request, locked)
         imported = {path: content for read in needs.helpers for path, content in read.sources.files.items()}
         files = (*locked.files, *(RunFile(*file) for file in imported.items() if file[0] not in self._files))
-        files += describe_environment(shell_text, needs, locked.versions, note)
+        files += describe_environment(shell_text, needs, locked, note)
         files += self._write_launchers()
         # The user has been told these already, but the readers of a bundle have not.
         code = own_code(self._steps[0].path, (RunFile(*file) for file in self._code.items()))
@@ -236,6 +236,7 @@ class NativeJob:
             opened=self._request.opened,
             missed_modules=tuple(self._request.modules),
             is_observed=self._request.is_observed,
+            is_of_old_batch=self._request.is_of_old_batch,
             step_paths=frozenset(step.path for step in self._steps),
         )
         return needs, shell_text

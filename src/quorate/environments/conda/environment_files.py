@@ -45,7 +45,7 @@ class EnvironmentFile(NamedTuple):
     channels: tuple[str, ...]
     pip_lines: tuple[str, ...] = ()
     is_explicit: bool = False
-    variables: tuple[str, ...] = ()
+    variables: Mapping[str, str] = {}
     bound: Mapping[str, str] = {}
     is_installed: bool = False
 
@@ -83,13 +83,13 @@ def _read_yaml(path: Path, text: str) -> EnvironmentFile:
             raise InvalidField(message, field=path.name, fix="write each package like `- pandas=1.5.3`")
     parsed = [parse_requirement(spec, path.name) for spec in specs]
     named = [*(channels or [ANACONDA]), *(channel for channel, _ in parsed if channel)]
-    variables = document.get("variables")
+    stated = variables.items() if isinstance(variables := document.get("variables"), dict) else ()
     return EnvironmentFile(
         path=path,
         requirements=tuple(requirement for _, requirement in parsed),
         channels=_short_names(named),
         pip_lines=tuple(pip_lines),
-        variables=tuple(variables) if isinstance(variables, dict) else (),
+        variables={name: value for name, value in stated if isinstance(value, str)},
         bound=_bind_packages(parsed),
     )
 

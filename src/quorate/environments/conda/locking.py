@@ -250,8 +250,8 @@ class _CondaJob:
 
     def _environment_requirements(self, environment: EnvironmentFile) -> Iterator[Requirement]:
         source = environment.path.name
-        if environment.variables:
-            self.warnings.append(f"{source}: its variables {some(environment.variables)} are not set; use --env")
+        if environment.variables and self._options.for_service:  # a script gets them from `with_conda_variables`
+            self.warnings.append(f"{source}: its variables {some(list(environment.variables))} are not set; use --env")
         requirements = list(environment.requirements)
         is_export = system_packages.is_export(requirements)
         is_for_other_system = any(system_packages.is_for_other_system(one.name) for one in requirements)

@@ -118,7 +118,7 @@ def _merge_files(files: Sequence[EnvironmentFile]) -> EnvironmentFile | None:
             requirements=(*first.requirements, *other.requirements),
             channels=first.channels if first.is_explicit else tuple(dict.fromkeys(first.channels + other.channels)),
             pip_lines=first.pip_lines + other.pip_lines,
-            variables=first.variables + other.variables,
+            variables={**other.variables, **first.variables},
             bound={**other.bound, **first.bound},
         )
     return first

@@ -9,7 +9,7 @@ import os
 import re
 import sys
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from functools import cached_property
 from importlib.metadata import PathDistribution
@@ -98,14 +98,13 @@ class Distribution(NamedTuple):
             return [(one.group, one.name, re.split(r"[.:\s]", one.value)[0]) for one in points]
         return []
 
-    def find_changed_file(self) -> str:
-        """Return a file that was edited or removed after the installation, or an empty string."""
+    def find_changed_files(self) -> Iterator[str]:
+        """Yield the files that were edited or removed after the installation."""
         rows = (row for row in self.list_files() if not (row[0].startswith("../") or _OF_INSTALLER.search(row[0])))
         for path, stated, size in rows:
             file = self.record.parent / path
             if stated.startswith("sha256=") and not _is_unchanged(file, self.record / "RECORD", stated[7:], size):
-                return path
-        return ""
+                yield path
 
 
 class ActivatedEnvironment:
@@ -200,16 +199,31 @@ class ActivatedEnvironment:
                 broken.append(name)
         return sorted(set(broken))
 
-    def find_changed_files(self) -> Iterator[tuple[str, str]]:
-        """Yield the name of each conda package that has an edited or removed file in site-packages, and that file."""
+    def find_edited_files(self, names: Collection[str]) -> dict[str, str]:
+        """Return an edited file in site-packages for each of these packages that has one.
+
+        A file that is missing, as stripped tests are, does not count. Nor does one that several packages install,
+        because the order of installation decides its content.
+        """
+        changed = list(self._find_changed_conda_files(names))
+        for name in sorted(self.distributions.keys() - self.conda_distributions.keys()):
+            one = self.distributions[name]
+            changed += [(name, one.record.parent / path) for path in one.find_changed_files()] if name in names else []
+        if not changed:
+            return {}
+        wheels = (one for name, one in self.distributions.items() if name not in self.conda_distributions)
+        owners = Counter(one.record.parent / path for one in wheels for path, *_ in one.list_files())
+        owners.update(self.prefix / path for one in self.conda_records.values() for path in one.files)
+        return {name: path.name for name, path in changed if owners[path] < 2 and os.path.isfile(path)}
+
+    def _find_changed_conda_files(self, names: Collection[str]) -> Iterator[tuple[str, Path]]:
         for path, record in self.conda_records.items():
             files = (one for one in record.paths_data.paths if re.match(r"lib/python[\d.]+/site-packages/", one.path))
             files = (one for one in files if not _OF_INSTALLER.search(one.path))
-            for file in files if record.metadata_folders else ():
+            for file in files if record.metadata_folders and record.name in names else ():
                 stated = file.sha256_in_prefix or file.sha256
                 if stated and not _is_unchanged(self.prefix / file.path, path, stated):
-                    yield record.name, file.path.rpartition("site-packages/")[2]
-                    break
+                    yield record.name, self.prefix / file.path
 
     def _is_replaced(self, record: CondaRecord) -> bool:
         folders = record.metadata_folders

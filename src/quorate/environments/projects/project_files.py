@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
@@ -85,6 +85,11 @@ class ProjectFiles:
         """The conda environment file that determines Python, unless a nearer project has its own files."""
         source = self.conda.python_source if self._has_conda_file else None
         return None if source and self._listed and _owner_of(source) in self._listed.folder.parents else source
+
+    @property
+    def variables(self) -> Mapping[str, str]:
+        """The variables that the conda environment file sets on activation."""
+        return self.conda.environment.variables if self._has_conda_file and self.conda.environment else {}
 
     @cached_property
     def locks(self) -> list[LockFile]:

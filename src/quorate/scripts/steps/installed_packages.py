@@ -29,6 +29,7 @@ from quorate.environments.projects.lock_files import LockEntry
 from quorate.environments.projects.project import is_own_checkout
 from quorate.environments.projects.public_packages import read_public_words
 from quorate.environments.projects.python_requests import PythonRequest
+from quorate.environments.version_options import Mismatch
 from quorate.environments.wheels.catalog import PAGES_AT_ONCE, Catalog
 from quorate.environments.wheels.declared_packages import DeclaredPackages
 from quorate.environments.wheels.imported_packages import WantedPackages
@@ -55,6 +56,9 @@ from quorate.scripts.steps.step_imports import VERSIONS_OF, add_runner_needs, ne
 from quorate.scripts.steps.step_projects import has_only_block
 
 DIFFERENCES_SHOWN = 3
+_STARTING_TOOLS = ("setuptools", "coverage", "pytest-cov", "pip-system-certs")
+"""Their start-up code changes no result. They count as local if a distribution has patched them, or no public index
+is in use."""
 
 
 class Obstacle(Exception):
@@ -214,11 +218,11 @@ def add_environment(
     add_opened(wanted, environment, needs)
     add_runner_needs(wanted, needs)
     # Readers reject a bundle with its author's start-up code, so such code alone is no reason to include a package.
-    absent = (one for one in others if one.name not in {*wanted.carried, *wanted.extras})
+    absent = (one for one in others if one.name not in {*wanted.carried, *wanted.extras, *_STARTING_TOOLS})
     if names := some([*(one.name for one in absent if runs_at_start(one)), *environment.list_loose_start_files()]):
         text = f"code of {names} runs when your Python starts, but not in the job"
         public = "local code runs when the author's Python starts, but not in the job"
-        wanted.warnings.append(VersionNote(f"{text}; if the result depends on it, put that code in the script", public))
+        wanted.warnings.append(Mismatch(text, "move that code from the environment into the script", public))
     if names := some([name for name in published if pinned[name].was_compiled_here]):
         wanted.warnings.append(VersionNote(f"the job has the index's wheel of {names}, in place of a local build"))
 
@@ -230,7 +234,7 @@ def _find_public(pinned: dict[str, Distribution], declared: DeclaredPackages, ca
     def find_wheel(name: str) -> FoundWheel | None:
         release = files.newest(name, "")
         file = release and files.wheel_in(name, release)
-        if not (file and file.is_shared) or (name not in WELL_KNOWN and pinned[name].find_changed_file()):
+        if not (file and file.is_shared) or (name not in WELL_KNOWN and any(pinned[name].find_changed_files())):
             return None
         found = files.locked_wheel(name, file)
         # The installed package may be private, and the index may have a stranger's of the same name and version.
@@ -269,8 +273,7 @@ def make_conda_project(environment: ActivatedEnvironment, project: CondaProject)
         )
         if f"/{BIOCONDA}/" in one.url:
             bound[one.name] = BIOCONDA
-    variables = project.environment.variables if project.environment else ()
-    listed = EnvironmentFile(environment.prefix, tuple(requirements), (CONDA_FORGE,), bound=bound, variables=variables)
+    listed = EnvironmentFile(environment.prefix, tuple(requirements), (CONDA_FORGE,), bound=bound)
     listed = listed._replace(is_explicit=True, is_installed=True)
     return project._replace(environment=listed if requirements else None, python_source=None)
 
@@ -346,16 +349,12 @@ def warn_of_obstacle(
     yield VersionNote(obstacle.describe(environment, result), public, tuple(differences[DIFFERENCES_SHOWN:]))
 
 
-def warn_of_changed_files(environment: ActivatedEnvironment, locked: LockedPackages) -> Iterator[VersionNote]:
-    """Yield a note if the job has the published files of a package whose installed ones were edited or removed."""
-    names = sorted(environment.distributions.keys() & locked.versions.keys() - environment.conda_distributions.keys())
-    changed = [(name, environment.distributions[name].find_changed_file()) for name in names if name not in locked.own]
-    changed += [(name, path) for name, path in environment.find_changed_files() if name in locked.versions]
-    if listed := some([f"{name} ({Path(path).name})" for name, path in changed if path], DIFFERENCES_SHOWN):
-        text = f"installed files of {listed} were edited or removed, but the job has the published ones"
-        yield VersionNote(
-            f"{text}; fix: install that package again, from your own directory if you need the edit", text
-        )
+def warn_of_changed_files(environment: ActivatedEnvironment, locked: LockedPackages) -> Iterator[Mismatch]:
+    """Yield a mismatch if the job has the published files of a package whose installed ones were edited."""
+    edited = environment.find_edited_files(locked.versions.keys() - locked.own)
+    if listed := some([f"{name} ({file})" for name, file in edited.items()], DIFFERENCES_SHOWN):
+        text = f"installed files of {listed} were edited, but the job has the published ones"
+        yield Mismatch(text, "install that package again, from your own directory if you need the edit")
 
 
 def _list_lacking_modules(environment: ActivatedEnvironment, modules: Collection[str]) -> Iterator[str]:

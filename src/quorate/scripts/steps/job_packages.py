@@ -40,6 +40,7 @@ class JobNeeds(NamedTuple):
     - `opened`: whether a run tried to use ("opened") each package of the activated environment. If `is_observed`, the
       run is repeated locally until that is known. `recalled`: those that only an earlier command opened.
     - `locked`: packages that a lock took from an environment. The job also gets those in no index, and `added`.
+    - `is_of_old_batch`: the job continues a batch of a release in which no `Mismatch` stopped a job.
     """
 
     folder: Path | None
@@ -66,6 +67,11 @@ class JobNeeds(NamedTuple):
     locked: LockedPackages | None = None
     added: tuple[str, ...] = ()
     has_latex: bool = False
+    is_of_old_batch: bool = False
+
+    @property
+    def accepts_mismatches(self) -> bool:
+        return self.options.nearest or self.is_of_old_batch
 
     def recall(self, names: Iterable[str]) -> JobNeeds:
         """Return the needs with these packages marked as opened by an earlier command."""

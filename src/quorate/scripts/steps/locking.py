@@ -24,7 +24,13 @@ from quorate.environments.projects.local_pythons import Environment, activated_p
 from quorate.environments.projects.project import normalised
 from quorate.environments.projects.project_files import ProjectFiles
 from quorate.environments.projects.python_requests import PythonRequest
-from quorate.environments.version_options import ACTIVATED, UnmetPin, last_commit_time, suggest_commit_date
+from quorate.environments.version_options import (
+    ACTIVATED,
+    UnmetPin,
+    last_commit_time,
+    refuse_mismatches,
+    suggest_commit_date,
+)
 from quorate.environments.wheels.catalog import Catalog
 from quorate.environments.wheels.declared_packages import Declarations, DeclaredPackages
 from quorate.environments.wheels.imported_packages import WantedPackages, list_installed_versions
@@ -82,6 +88,13 @@ def lock_packages(needs: JobNeeds, note: Callable[[str], None]) -> LockedPackage
     if needs.options.packages and needs.code and not needs_python(needs) and needs.programs is None:
         fix = "load an R package with library(), and pin it in renv.lock or environment.yml"
         raise InvalidField("this option names a Python package, and the job runs no Python", field="package", fix=fix)
+    locked = _choose_packages(needs, note)
+    if not (needs.accepts_mismatches or needs.pins):  # with `pins`, a lock has decided
+        refuse_mismatches(locked.warnings)
+    return locked
+
+
+def _choose_packages(needs: JobNeeds, note: Callable[[str], None]) -> LockedPackages:
     environment = find_environment(needs)
     if needs.locked:
         return _lock_python(_LockedJob, needs, note, environment)
@@ -91,12 +104,14 @@ def lock_packages(needs: JobNeeds, note: Callable[[str], None]) -> LockedPackage
         return _lock_by_project(needs, note, None)
     if environment.has_this_process and needs.programs is None and not (needs.code or imports_from(environment, needs)):
         # The environment may exist only to run Quorate, so the job gets its packages only if a run tries to use them.
-        return watch_packages(_lock_by_project(needs, note, None), environment, needs)
+        try:
+            return watch_packages(_lock_by_project(needs, note, None), environment, needs)
+        except UserError as error:
+            return _lock_in_place_of_files(needs, note, environment, error)
     try:
-        locked = _lock_exactly(needs, note, environment)
+        return _add_origin(_lock_exactly(needs, note, environment), needs, environment)
     except Obstacle as obstacle:
-        locked = _lock_nearly(needs, note, environment, obstacle)
-    return _add_origin(locked, needs, environment)
+        return _lock_nearly(needs, note, environment, obstacle)
 
 
 def _lock_activated(
@@ -168,19 +183,36 @@ def _lock_nearly(
         unopened = {name: False for name, is_opened in needs.opened.items() if not is_opened}
         if unopened != needs.opened:  # retry without the packages that a run only tried to use
             return _lock_nearly(needs._replace(opened=unopened), note, environment, obstacle)
-        if _can_take_environment(needs, note, environment):
-            reason = f'your environment "{environment.name}" has all that the steps import'
-            error.fix = Fix(
-                f"{reason}; to use it in place of the project's files, add ", Options(packages_from=ACTIVATED)
-            )
-        elif error.message != obstacle.cause:
+        return _lock_in_place_of_files(needs, note, environment, error, obstacle)
+    locked = locked._replace(warnings=(*warn_of_obstacle(environment, locked, obstacle), *locked.warnings))
+    return _add_origin(locked, needs, environment)
+
+
+def _lock_in_place_of_files(
+    needs: JobNeeds,
+    note: Callable[[str], None],
+    environment: ActivatedEnvironment,
+    error: UserError,
+    obstacle: Obstacle | None = None,
+) -> LockedPackages:
+    """Lock the environment, in which the plain program runs, after the project's files have failed with `error`.
+
+    Raises that error if the environment does not suffice.
+    """
+    if not _can_take_environment(needs, note, environment):
+        if obstacle and error.message != obstacle.cause:
             note(ImportantNote(obstacle.describe(environment)))
-        raise
-    return locked._replace(warnings=(*warn_of_obstacle(environment, locked, obstacle), *locked.warnings))
+        raise error
+    if needs.programs is not None or needs.code:  # `pip install -r` or renv may use those files as the program runs
+        reason = f'your environment "{environment.name}" has all that the steps import'
+        error.fix = Fix(f"{reason}; to use it in place of the project's files, add ", Options(packages_from=ACTIVATED))
+        raise error
+    note(ImportantNote(f"the project's files cannot be used: {error.message}"))
+    return _lock_activated(needs._replace(options=needs.options._replace(takes_environment=True)), note, environment)
 
 
 def _can_take_environment(needs: JobNeeds, note: Callable[[str], None], environment: ActivatedEnvironment) -> bool:
-    """Return whether `--packages-from activated` would work. Try it, because the advice must not fail too."""
+    """Return whether `--packages-from activated` would work. Try it, and show none of its notes."""
 
     def show_progress(line: str) -> None:
         if isinstance(line, ProgressNote):

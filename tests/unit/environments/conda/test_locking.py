@@ -24,7 +24,7 @@ from quorate.environments.conda.locking import lock_conda
 from quorate.environments.conda.needs import CondaLock, CondaNeeds
 from quorate.environments.conda.project import read_conda_project
 from quorate.environments.conda.system_packages import SHELL_TOOLS
-from quorate.environments.version_options import UnmetPin, VersionOptions
+from quorate.environments.version_options import UnmetPin, VersionOptions, refuse_mismatches
 from quorate.errors import InvalidField, MissingPackage, WorldError
 from quorate.execute.native.package_builds import BuildFailed, PackageBuilder
 from quorate.execute.native.store import NativeStore
@@ -999,6 +999,9 @@ def test_an_installed_version_that_cannot_be_had_gives_way_alone(project, librar
     (warning,) = lock.warnings
     assert warning.public == "the job differs from the author's R library: it has rlang 0.4.11 for 0.4.1"
     assert "CRAN does not have rlang 0.4.1" in warning
+    refuse_mismatches(lock.warnings)  # it is only a dependency
+    with pytest.raises(UnmetPin, match=r"it has rlang 0\.4\.11 for 0\.4\.1"):
+        refuse_mismatches(project.lock("library(rlang)").warnings)
 
 
 @pytest.mark.parametrize("own", ["3.6.2", "9.9.9"])

@@ -31,6 +31,7 @@ from quorate.publishing.projects.project_packages import ProjectPackages
 from quorate.scripts.languages.python.entry_points import script_of
 from quorate.scripts.languages.python.script import read_script
 from quorate.scripts.request import RunRequest
+from quorate.scripts.steps.entered_environments import describe_environment
 from quorate.scripts.steps.installed_packages import Obstacle, require_requested_python
 from quorate.scripts.steps.job_packages import JobNeeds
 from quorate.scripts.steps.locking import lock_packages
@@ -92,6 +93,14 @@ def lock_project(notes, **fields):
         chosen = packages.lock(needs_of(**{"is_observed": True, **fields}), notes.append)
         packages.keep()
     return chosen
+
+
+def accept_mismatch(**fields):
+    """Return the packages with the option that the stop names."""
+    with pytest.raises(UnmetPin) as raised:
+        lock(**fields)
+    assert raised.value.advice.for_command_line().endswith("accept the difference with --nearest-versions")
+    return lock(options=VersionOptions(nearest=True), **fields)
 
 
 def only_note(locked):
@@ -164,13 +173,21 @@ def test_a_compiled_package_from_a_directory_becomes_a_local_wheel(venv):
     assert lock().local_wheels == ("fast-1-py3-none-any.whl",)
 
 
-def test_an_edit_travels_or_is_reported(venv):
+def test_an_edit_travels_or_stops_the_job(venv):
     venv.add_public("six")
     for name in ("gull", "six"):
         (venv.site / f"{name}.py").write_text("EDITED = True")
-    locked = lock()
+    locked = accept_mismatch()
     assert {one.path: one.content for one in locked.files}[".packages/gull.py"] == b"EDITED = True"
-    assert "installed files of six (six.py) were edited or removed" in only_note(locked)
+    assert "installed files of six (six.py) were edited" in only_note(locked)
+    assert lock(is_of_old_batch=True).lock == locked.lock
+
+
+def test_a_file_that_is_removed_or_that_another_package_installs_too_is_no_edit(venv):
+    venv.add_public("six", "1", {"six.py": "", "six_tests.py": "", "tests/__init__.py": "OF = 'six'"})
+    venv.add_public("skua", "1", {"skua.py": "", "tests/__init__.py": "OF = 'skua'"})
+    (venv.site / "six_tests.py").unlink()
+    assert lock().warnings == ()
 
 
 def test_a_broken_installation_is_named_to_the_author_only(venv):
@@ -260,17 +277,19 @@ def test_the_lock_of_a_run_that_was_not_observed_names_no_private_package(venv):
         assert "lab" not in Path("quorate.lock").read_text()
 
 
-def test_start_up_code_of_a_local_package_is_reported_without_its_name_for_readers(venv):
+def test_start_up_code_of_a_local_package_stops_the_job_and_readers_get_no_name(venv):
+    venv.add_local("setuptools", {"distutils-precedence.pth": "import os\n"})
+    assert lock().warnings == ()
     venv.add_local("hook", {"hook.pth": "import os\n"})
-    note = only_note(lock())
+    note = only_note(accept_mismatch())
     assert "code of hook runs when your Python starts, but not in the job" in note
     assert "hook" not in note.public
 
 
 @pytest.mark.parametrize("name", ["sitecustomize.py", "mine.pth"])
-def test_start_up_code_of_no_package_is_reported(venv, name):
+def test_start_up_code_of_no_package_stops_the_job(venv, name):
     (venv.site / name).write_text("import os\n")
-    assert f"code of {name} runs when your Python starts" in only_note(lock())
+    assert f"code of {name} runs when your Python starts" in only_note(accept_mismatch())
 
 
 def test_an_edited_data_file_travels(venv):
@@ -335,7 +354,7 @@ def test_an_edit_that_is_older_than_the_record_is_found(venv):
     venv.add_public("six")
     (venv.site / "six.py").write_text("EDITED = True")
     os.utime(venv.site / "six.py", (1, 1))
-    assert "installed files of six (six.py) were edited or removed" in only_note(lock())
+    assert "installed files of six (six.py) were edited" in only_note(accept_mismatch())
 
 
 def test_a_co_author_who_adds_an_import_keeps_the_locked_versions(venv, monkeypatch):
@@ -386,12 +405,53 @@ def test_a_dependency_that_the_locked_run_did_not_open_stays_out(venv):
     assert "merger" not in Path("quorate.lock").read_text()
 
 
-def test_pins_that_cannot_be_met_lead_to_the_option_that_takes_the_environment(conda):
-    write({"environment.yml": "dependencies: [python=3.13.2, tern=7.7]", ".python-version": "3.13.2"})
-    with pytest.raises(UnmetPin, match='"thesis" has all that the steps import') as raised:
-        lock()
+@pytest.mark.parametrize("runs_quorate", [False, True])
+def test_a_script_without_packages_runs_beside_files_that_cannot_be_solved(venv, monkeypatch, runs_quorate):
+    if runs_quorate:
+        monkeypatch.setattr(sys, "prefix", str(venv.prefix))
+    write({"fit.py": "import json", "requirements.txt": "gull==7\nno-such-bird"})
+    notes = []
+    first, again = lock_project(notes), lock_project([])
+    assert (first.versions, again.lock) == ({"gull": "1"}, first.lock)
+    assert any(note.startswith("the project's files cannot be used: ") for note in notes)
+
+
+def test_a_shell_script_may_install_the_pins_so_it_needs_the_option_that_takes_the_environment(
+    venv, monkeypatch, tmp_path
+):
+    write({"requirements.txt": "gull==7"})
+    with monkeypatch.context() as patch:
+        patch.setenv(MIRROR_VARIABLE, write_channel(tmp_path / "channel", CHANNEL))
+        with pytest.raises(UnmetPin, match='"thesis" has all that the steps import') as raised:
+            lock(programs=frozenset({"pip"}))
     assert raised.value.advice.for_command_line().endswith("add --packages-from activated")
-    locked = lock(options=VersionOptions(takes_environment=True))
+
+
+@pytest.mark.parametrize("command", ["source ../other/bin/activate", "NAME=other; conda activate $NAME"])
+def test_an_entered_environment_must_have_the_versions_of_the_job(venv, index, tmp_path, monkeypatch, command):
+    locked = lock()
+    with monkeypatch.context() as patch:
+        other = Installation(tmp_path / "other", index, patch)
+    monkeypatch.setenv("HOME", str(tmp_path))
+    write({"../.conda/environments.txt": f"{other.prefix}\n"})
+    other.install("gull", "1")
+    notes = []
+    assert describe_environment(command, needs_of(), locked, notes.append)
+    assert not notes
+    shutil.rmtree(other.site / "gull-1.dist-info")
+    other.install("gull", "2")
+    with pytest.raises(UnmetPin, match=r"other, but the job has gull 1 \(not 2\)"):
+        describe_environment(command, needs_of(), locked, print)
+    describe_environment(command, needs_of(options=VersionOptions(nearest=True)), locked, notes.append)
+    assert len(notes) == 1
+    monkeypatch.setenv("VIRTUAL_ENV", str(other.prefix))
+    assert lock().versions == {"gull": "2"}
+    assert describe_environment(command, needs_of(), lock(), print)
+
+
+def test_pins_that_cannot_be_met_give_way_to_the_environment(conda):
+    write({"environment.yml": "dependencies: [python=3.13.2, tern=7.7]", ".python-version": "3.13.2"})
+    locked = lock()
     assert (locked.versions, locked.is_exact) == ({"python": "3.13.1", "tern": "1.0", "libsea": "1.0"}, True)
     assert "sets aside .python-version, environment.yml" in only_note(locked).public
 

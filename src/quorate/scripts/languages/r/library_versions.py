@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from quorate.environments.conda.r_description import SourceRequest
 from quorate.environments.conda.r_versions import UnmetInstalled
 from quorate.environments.conda.requirement import R_BASE, Requirement, disagree, r_requirement
+from quorate.environments.version_options import Mismatch
 from quorate.errors import QuorateError
 from quorate.files.file_formatting import printable, some
 from quorate.files.user_notes import VersionNote
@@ -74,21 +75,28 @@ class LibraryPins:
             if name in versions and disagree(_pin(name, versions[name]), _pin(name, source.version))
         ]
 
-    def warn(self, versions: Mapping[str, str]) -> Iterator[VersionNote]:
-        """Yield notes on the job's packages that differ from the user's. Packages outside the job are never named."""
+    def warn(self, versions: Mapping[str, str], used: Collection[str]) -> Iterator[VersionNote]:
+        """Yield notes on the job's packages that differ from the user's. Packages outside the job are never named.
+
+        Only a package that the code has `used` is a `Mismatch`. Its dependencies and R itself differ between the
+        machines that install the same version of it.
+        """
         changes = {name: f"{name} {locked} for {own}" for name, locked, own in self.list_differences(versions)}
         for name in sorted(self._causes.keys() & self._installed.keys() & versions.keys()):
             source = self._installed[name]
             if source.is_binding or source.recorded:
                 changes.setdefault(source.package, f"{source.package} {source.version} from another source")
         if changes:
-            listed = list(changes.values())
+            listed = [changes[name] for name in sorted(changes, key=lambda name: name not in used)]
             text = f"the job differs from {OWN_LIBRARY}: it has {some(listed)}"
             names = (r_requirement(package, "optional", "").name for package in reversed(changes))
             if error := next((self._causes[name] for name in names if name in self._causes), None):
-                text += f"; {error.message}; fix: install the job's versions, or accept that results may differ"
+                text += f"; {error.message}"
             public = f"the job differs from the author's R library: it has {some(listed)}"
-            yield VersionNote(text, public, tuple(listed[5:]))
+            if changes.keys().isdisjoint(used):
+                yield VersionNote(text, public, tuple(listed[5:]))
+            else:
+                yield Mismatch(text, "install the job's versions", public, tuple(listed[5:]))
         if broken := sorted(name for name in self._library.broken if f"r-{name.lower()}" in versions):
             public = f"the author's version of {some(broken)} is unknown"
             folder = printable(str(self._library.broken[broken[0]]))

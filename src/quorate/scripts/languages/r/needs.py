@@ -166,7 +166,7 @@ class RNeeds(InterpreterNeeds):
         return "its library() calls" if self._usage.uses else super().default_origin
 
     def warn_of_versions(self, versions: Mapping[str, str]) -> Iterable[str]:
-        return self._library.warn(versions) if self._library else ()
+        return self._library.warn(versions, {use.package for use in self._usage.uses}) if self._library else ()
 
     def warn_of_lock(self, versions: Mapping[str, str], requirements: Sequence[Requirement]) -> Iterator[str]:
         """Yield warnings about packages that come from another source than requested."""

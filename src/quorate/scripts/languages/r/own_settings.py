@@ -16,12 +16,11 @@ _LIKE_ENGLISH = re.compile(r"(C|POSIX|en)(?![A-Za-z])")
 
 def warn_of_own_settings(project: Path, sent_variables: Collection[str]) -> Iterator[ReaderNote]:
     """Yield a warning for each setting that the user's R takes from outside the project."""
-    for name in (".Rprofile", ".Renviron"):
-        home_file = os.path.expanduser(f"~/{name}")
-        # R ignores the file in the home directory if the working directory has one.
-        if os.path.isfile(home_file) and os.path.getsize(home_file) and not os.path.exists(name):
-            text = f"the job does not read your ~/{name}; if the analysis depends on it, give the project a {name}"
-            yield ReaderNote(text, f"the author's R reads ~/{name}, but the job does not")
+    profile = os.path.expanduser("~/.Rprofile")
+    # R ignores the file in the home directory if the working directory has one.
+    if os.path.isfile(profile) and os.path.getsize(profile) and not os.path.exists(".Rprofile"):
+        text = "the job does not read your ~/.Rprofile; if the analysis depends on it, give the project a .Rprofile"
+        yield ReaderNote(text, "the author's R reads ~/.Rprofile, but the job does not")
     for category in ("LC_TIME", "LC_COLLATE"):
         locale = find_user_locale(category)
         if not _LIKE_ENGLISH.match(locale):
