@@ -174,7 +174,7 @@ def _list_options(request: RunRequest, needs: Sequence[Need]) -> list[tuple[str,
         if _why_confirm(need) == _HEARSAY and need.files:
             groups.setdefault(posixpath.dirname(need.files[0].path), []).append(need)
     sent = {placed(named)[0] for named in request.folders}  # --dir has left out what such a directory still lacks
-    folders = {}
+    folders: dict[str, tuple[str, str]] = {}
     for path, group in groups.items():
         if len(group) > OPTIONS_MAX and path not in sent:
             folders |= dict.fromkeys((need.shown for need in group), ("dir", common_name(_files_of(group))))

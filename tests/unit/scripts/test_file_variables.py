@@ -8,9 +8,8 @@ from quorate.client.drafting.request_to_job import builder_of
 from quorate.errors import UnsentFiles
 from quorate.publishing.recipes import _read_variable
 from quorate.scripts.request import RunRequest
-from quorate.scripts.settings.file_variables import read_renviron
+from quorate.scripts.settings.file_variables import read_renviron, with_conda_variables, with_r_variables
 from quorate.scripts.steps.job_step import command_step
-from quorate.scripts.steps.step_files import settle_files
 
 ENVIRONMENT = "dependencies: [r-base]\nvariables: {TIDE: 3, SHORE: north, API_KEY: hidden, PATH: /opt, BAD: [1]}"
 
@@ -27,9 +26,10 @@ def project(tmp_path, monkeypatch):
 
 def variables_of(**fields):
     step = command_step("r", "fit.R", ())
-    return settle_files(RunRequest(program="fit.R", **fields), [step], step.files, ()).request.environment
+    return with_r_variables(with_conda_variables(RunRequest(program="fit.R", **fields), step), [step]).environment
 
 
+@pytest.mark.slow
 def test_the_variables_of_the_environment_file_are_set_but_no_secret(monkeypatch):
     write({"environment.yml": ENVIRONMENT})
     assert variables_of() == {"TIDE": "3", "SHORE": "north"}
@@ -55,6 +55,14 @@ def test_a_variable_of_renviron_is_included_here_and_needs_consent_elsewhere(pat
     with native_visible(), pytest.raises(UnsentFiles, match=r"reads the variable DEPTH.*--env DEPTH"):
         builder_of(RunRequest(program="fit.R", runtime="native", command_with=" ".join))
     assert _read_variable("DEPTH") == ("DEPTH", "12")
+
+
+@pytest.mark.slow
+def test_a_script_that_reads_a_variable_of_the_environment_file_needs_no_option(monkeypatch):
+    write({"environment.yml": "dependencies: [r-base]\nvariables: {DEPTH: 3}"})
+    monkeypatch.setenv("DEPTH", "3")
+    with native_visible():
+        builder_of(RunRequest(program="fit.R", runtime="native"))
 
 
 def test_renviron_is_read_as_r_reads_it():

@@ -23,7 +23,6 @@ from quorate.scripts.languages.python.file_needs import ScriptNeeds
 from quorate.scripts.languages.shell.language import SHELL
 from quorate.scripts.languages.text_search import SOURCE_BYTES_MAX, text_of
 from quorate.scripts.request import RunRequest
-from quorate.scripts.settings.file_variables import with_conda_variables, with_r_variables
 from quorate.scripts.steps.job_step import JobStep, is_command_notebook, join_texts, kind_of_file
 from quorate.scripts.steps.named_files import files_named_in, is_code, is_mentioned
 from quorate.scripts.working_folder import usual_folders
@@ -48,7 +47,6 @@ def settle_files(
 
     `own` holds the files that are sent with the steps, and `in_data` the paths in data sets. Raises a UserError.
     """
-    request = with_conda_variables(request, steps[0])  # they may name files
     needs: list[Need] = []
     scripts: list[ScriptNeeds] = []
     for number, step in enumerate(steps):
@@ -70,7 +68,6 @@ def settle_files(
     if request.old_results:
         needs = [need for need in needs if not _has_only(need, request.old_results)]
     request = with_needs(request, steps[0].name if len(steps) == 1 else "the job", needs, is_guess=True)
-    request = with_r_variables(request, steps)
     folders = search.folders.union(*(script.expected_folders(request) for script in scripts))
     left_out = [name for script in scripts for name in script.sieve.left_out]
     named = {os.path.abspath(placed(each)[1]) for each in request.files} if left_out else set()
