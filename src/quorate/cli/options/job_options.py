@@ -237,7 +237,7 @@ class JobOptions(TableOptions):
     """Use the newest versions on this date for packages that the project has not pinned: a date such as 2019-03-01, or
     `commit` for the date of the last git commit."""
     nearest_versions: Annotated[bool, Parameter(group=WHAT), FOR_SCRIPTS] = False
-    """If a job cannot use a pinned package version, accept the nearest one that it can. Results may change."""
+    """If a job cannot use a pinned or installed package, accept the nearest one that it can. Results may change."""
     python_version: Annotated[str, Parameter(group=WHAT), FOR_SCRIPTS] = ""
     """The Python version, such as 3.8, for a project that specifies none. `python3.8 SCRIPT` means the same."""
     packages_from: Annotated[Path | None, Parameter(group=WHAT), FOR_PACKAGES] = None

@@ -62,6 +62,7 @@ from quorate.scripts.languages.shell.language import MAKEFILES
 from quorate.scripts.languages.table import COMMAND_TYPES
 from quorate.scripts.request import RunRequest as RunRequest
 from quorate.scripts.request import find_large_demand
+from quorate.scripts.settings.file_variables import with_conda_variables, with_r_variables
 from quorate.scripts.settings.host_settings import JobSurroundings, own_code, with_seed_part, world_parts
 from quorate.scripts.settings.user_variables import with_named_variables
 from quorate.scripts.steps.job_step import (
@@ -76,7 +77,7 @@ from quorate.scripts.steps.job_step import (
 )
 from quorate.scripts.steps.own_builds import with_build_step
 from quorate.scripts.steps.plain_commands import read_command_step
-from quorate.scripts.steps.step_files import clean_started_scripts, settle_files
+from quorate.scripts.steps.step_files import SettledFiles, clean_started_scripts, settle_files
 from quorate.scripts.steps.unsupported_programs import RENDER_VARIABLE, refuse_licensed_file
 from quorate.scripts.working_folder import folders_for, usual_folders
 
@@ -143,8 +144,7 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
     sieve = Sieve(keeps_packages=request.container)
     writes = list[str]()
     if runnable.steps:
-        own = {file.path: file.content for file in runnable.files}
-        request, sieve, writes = settle_files(request, runnable.steps, own, data.paths)
+        request, sieve, writes = _settle_inputs(request, runnable, data)
     named = () if runnable.steps else _arguments_in_folders(request)
     found = listed([*request.files, *named], request.folders, sieve)
     sieve.folders += data.folders
@@ -178,6 +178,14 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
     else:
         builder.private_array(request.inputs).with_ownership_proof()
     return builder.arguments(*request.arguments).without(*request.without).everyday(request.limits)
+
+
+def _settle_inputs(request: RunRequest, runnable: Runnable, data: GivenData) -> SettledFiles:
+    """Add the files that the steps need, and the variables that the plain program gets from files."""
+    own = {file.path: file.content for file in runnable.files}
+    request = with_conda_variables(request, runnable.steps[0])  # these may name files
+    settled = settle_files(request, runnable.steps, own, data.paths)
+    return settled._replace(request=with_r_variables(settled.request, runnable.steps))
 
 
 def _with_vote_patterns(request: RunRequest) -> RunRequest:
