@@ -81,7 +81,7 @@ def test_time_stamps_ages_and_timeouts_are_no_measurements():
     assert list_durations(IMPORTS + HARMLESS) == []
 
 
-@pytest.mark.parametrize("version", ["3.6", "3.11", "3.14"])
+@pytest.mark.parametrize("version", ["3.6", "3.11", "3.15"])
 def test_other_pythons_show_a_measurement_too(version):
     write({".python-version": version})
     assert list_durations(IMPORTS + MEASURING["after a loop"]) == ["0"]

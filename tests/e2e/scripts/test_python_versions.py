@@ -15,7 +15,7 @@ from quorate.client.records.run_record_check import RunRecord
 pytestmark = pytest.mark.slow
 
 IS_LONG = bool(os.environ.get("QUORATE_LONG"))
-VERSIONS = ["3.6", "3.7", "3.8", "3.9", "3.10", "3.11", "3.12", "3.14"] if IS_LONG else ["3.6"]
+VERSIONS = ["3.6", "3.7", "3.8", "3.9", "3.10", "3.11", "3.12", "3.14", "3.15"] if IS_LONG else ["3.6", "3.15"]
 OLD_LIBRARIES = {
     "3.6": "pandas==0.23.4\nmatplotlib==2.2.5\nipython==5.10.0\npillow==5.4.1",
     "3.8": "pandas==1.0.3\nmatplotlib==3.2.2\nipython==7.13.0\npillow==7.1.2",

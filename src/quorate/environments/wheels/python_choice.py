@@ -34,6 +34,7 @@ USABLE_SINCE = {
     "3.12": "2024-02-01",
     "3.13": "2025-02-01",
     "3.14": "2026-02-01",
+    "3.15": "2027-02-01",
 }
 """The date, a few months after each Python release, by which the common compiled packages had wheels for it."""
 AS_OF = "--as-of"
@@ -191,8 +192,8 @@ def _require_supported(
     if any(map(request.allows, supported)):
         return request
     limit = f"Python {supported[0]} to {supported[-1]}"
-    is_newer = any(request.allows(f"3.{minor}") for minor in range(15, 30))
-    if not (is_newer or any(map(request.allows, ("2.6", "2.7", *(f"3.{minor}" for minor in range(15)))))):
+    is_newer = any(request.allows(f"3.{minor}") for minor in range(int(PYTHON_VERSIONS[-1][2:]) + 1, 30))
+    if not any(map(request.allows, ("2.6", "2.7", *(f"3.{minor}" for minor in range(30))))):
         what = f"{request.versions[:40]!r} allows no version of Python"
         raise UnmetPin(what, field=request.place, limit=limit, fix="correct the version")
     for other in others:

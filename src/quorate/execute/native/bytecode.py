@@ -53,7 +53,7 @@ for path, name, bytes_max in zip(words[::3], words[1::3], words[2::3]):
     code = code if len(code) <= int(bytes_max) else b""
     sys.stdout.buffer.write(len(code).to_bytes({LENGTH_BYTES}, "little") + code)
 """
-"""The compiling script, for Python 3.6 to 3.14. From 3.7 on, its .pyc header turns off the source check (PEP 552)."""
+"""The compiling script, for Python 3.6 to 3.15. From 3.7 on, its .pyc header turns off the source check (PEP 552)."""
 
 
 class Source(NamedTuple):

@@ -16,7 +16,7 @@ CONDA_FORGE: Final = "conda-forge"
 BIOCONDA: Final = "bioconda"
 CONDA_PACKAGES_MAX = 1024
 CONDA_BYTES_MAX = 4096 * MIB
-PYTHON_VERSIONS = tuple(f"3.{minor}" for minor in range(6, 15))
+PYTHON_VERSIONS = tuple(f"3.{minor}" for minor in range(6, 16))
 """The minor versions of CPython that a job can lock, oldest first."""
 PYTHON_2_VERSION = "2.7"
 """From the third edition on, a job can lock Python 2 as an extra program. It gets no wheels and no starter script."""
@@ -71,7 +71,7 @@ class EnvironmentLock(Value, frozen=True, tag="environment_lock"):
 
     def __post_init__(self) -> None:
         """The wheels obey the rules of a `WheelLock`. The conda packages are sorted by package, one for each, and have
-        at most 4 GiB together. A package `python` has the version 2.7, or one from 3.6 to 3.14."""
+        at most 4 GiB together. A package `python` has the version 2.7, or one from 3.6 to 3.15."""
         WheelLock(wheels=self.wheels)
         names = [one.package for one in self.conda]
         if names != sorted(set(names)):

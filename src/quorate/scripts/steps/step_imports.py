@@ -36,6 +36,7 @@ _OF_SOME_VERSIONS = {
         "aifc audioop cgi cgitb chunk crypt imghdr lib2to3 mailcap nis nntplib ossaudiodev pipes sndhdr spwd sunau "
         "telnetlib uu xdrlib"
     ),
+    range(15): "sre_compile sre_constants sre_parse",
     range(7, 99): "contextvars dataclasses",
     range(9, 99): "graphlib zoneinfo",
     range(11, 99): "tomllib",
