@@ -6,6 +6,7 @@ from __future__ import annotations
 import errno
 import os
 import shutil
+import time
 from contextlib import nullcontext
 from pathlib import Path
 
@@ -170,3 +171,17 @@ def test_a_variable_is_named_to_readers_unless_data_is_withheld(monkeypatch: pyt
     (note,) = record_of("variables", "STUDY_MODE").list_reader_notes()
     assert note.public.startswith("the script looked for the variable STUDY_MODE, which")
     assert note.nameless.startswith("the script looked for 1 variable, which")
+
+
+@pytest.mark.parametrize("out", [None, Path("new")])
+def test_what_a_result_has_saved_is_no_unsent_input_of_its_job(out):
+    origin = Origin(folder=os.getcwdb(), sent=(RATES,), read_ns=Path(RATES).stat().st_ctime_ns, script="sort.py")
+    entries = b'tree\0{"folders":["empty"]}\0listed\0*\0missing\0sums.txt\0folders\0empty\0'
+    parts = (Element(0, "success", 0, b"", {"sums.txt": b"3", "texts/a.txt": b"a"}, entries),)
+    time.sleep(0.02)  # the resolution of file times
+    Destination(folder=out).save_files(RunRecord(origin, parts), parts)
+    assert RunRecord(origin, parts).unsent() == []
+    Path("sums.txt").write_text("the user's own")
+    assert [one.source for one in RunRecord(origin, parts).unsent()] == ["sums.txt"]
+    later = msgspec.structs.replace(origin, read_ns=time.time_ns())  # for the next job, they are inputs
+    assert len(RunRecord(later, parts).unsent()) > 1

@@ -27,7 +27,8 @@ from quorate.client.records.network_attempts import describe_attempts, list_atte
 from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import FileContent, LargeContent, list_contents
 from quorate.client.results.result_files import MayReplace, OwnRules
-from quorate.client.results.run_entries import list_lost
+from quorate.client.results.run_entries import list_entries, list_lost
+from quorate.client.results.tree_entries import Folder, hash_entry
 from quorate.environments.conda.r_description import OPTIONAL_MARK
 from quorate.environments.conda.system_packages import COMPILER_PROGRAMS, PACKAGE_OF_PROGRAM
 from quorate.environments.projects.known_packages import LESS_USED, PACKAGE_OF
@@ -40,6 +41,7 @@ from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import JobFolders, name_of
 from quorate.files.operating_system import IS_WINDOWS, is_remote_path, normal_path, relative_path, with_slashes
 from quorate.files.recorded_texts import list_recorded_texts
+from quorate.files.undo import hash_place
 from quorate.files.user_notes import ReaderNote, note_unsent_variables
 from quorate.model.demands import (
     C_LOCALE,
@@ -588,7 +590,30 @@ class RunRecord:
                     continue  # The job has imported that directory as a namespace package, which is as good.
                 if is_missed and self._is_needed(kind, Path(root), normal_path(inner)):
                     source = normal_path(os.path.join(root, inner))
-                    yield Unsent(path, _shown(source, self._folder), kind == "folders" and os.path.isdir(source))
+                    if not self._is_own_result(Path(source), origin):
+                        yield Unsent(path, _shown(source, self._folder), kind == "folders" and os.path.isdir(source))
+
+    def _is_own_result(self, place: Path, origin: Origin) -> bool:
+        """Return whether `place` has only what this very result has saved, under whatever name. Its date alone cannot
+        tell, because the user may have edited an unsent input after the job began."""
+        try:
+            if max(place.lstat().st_mtime_ns, place.lstat().st_ctime_ns) <= origin.read_ns:
+                return False
+            if place.is_symlink() or not place.is_dir():
+                return hash_place(place) in self._result_marks
+            inner = list(place.iterdir())
+        except OSError:
+            return False
+        return all(self._is_own_result(one, origin) for one in inner) if inner else place.name in self._result_marks
+
+    @cached_property
+    def _result_marks(self) -> set[bytes | str]:
+        """The digests of the result's files and links, and the names of its empty directories."""
+        entries = [entry for part in self._parts for entry in list_entries(part).items()]
+        unchecked = [part.unchecked for part in self._parts if part.unchecked]
+        marks: set[bytes | str] = {posixpath.basename(path) for path, one in entries if isinstance(one, Folder)}
+        marks.update(hash_entry(one) for _, one in entries)
+        return marks | {hash_entry(one) for rest in unchecked for one in (rest.output, rest.log, *rest.files.values())}
 
     def _is_needed(self, kind: str, root: Path, inner: str) -> bool:
         """Return whether the run needs a path that a record entry of this `kind` matched. Kind `files` is from make."""
