@@ -29,7 +29,7 @@ from quorate.model.job_parts.resources import Resources
 from quorate.model.program import Program
 from quorate.model.runs.large_files import INLINE_TOTAL_BYTES_MAX, LocalFile
 from quorate.model.runs.run_settings import SETTINGS_FILE, RunSettings
-from quorate.model.runs.workspace import RUN_INPUT, RunFile, RunInput
+from quorate.model.runs.workspace import RUN_INPUT, RunFile, RunInput, Workspace
 from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import AMOUNT_MAX, ROUNDS_MAX, Digest, Fuel, MicroCredits, Millis
 from quorate.privacy.tier import Tier
@@ -453,7 +453,7 @@ class Draft:
             return self.input
         given = decode(self.input, RunInput)
         if not self.origin.script:
-            unseeded = msgspec.structs.replace(given.workspace, seed=b"", tree=None)
+            unseeded = msgspec.structs.replace(restore_variables(given.workspace, self.origin), seed=b"", tree=None)
             return encode(msgspec.structs.replace(given, workspace=unseeded))
         files = []
         for file in given.workspace.files:
@@ -473,6 +473,20 @@ def _with_named_edition(program: Program) -> Program:
             entry = program.entry.replace(edition.entry(), EDITIONS[LAST_NAMED_EDITION - 1].entry())
             return msgspec.structs.replace(program, entry=entry)
     return program
+
+
+def restore_variables(workspace: Workspace, origin: Origin | None) -> Workspace:
+    """Return a container's workspace with the variables by which stored keys, batches and chains name it."""
+    if not (origin and origin.named_variables):
+        return workspace
+    environment = []
+    for entry in workspace.environment:
+        name = entry.partition("=")[0]
+        if name not in origin.named_variables:
+            environment.append(entry)
+        elif value := origin.named_variables[name]:
+            environment.append(f"{name}={value}")
+    return msgspec.structs.replace(workspace, environment=tuple(environment))
 
 
 def as_named(draft: Draft) -> Draft:

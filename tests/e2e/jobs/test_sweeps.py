@@ -95,8 +95,9 @@ def test_a_container_gets_its_seed_and_only_the_file_that_the_seed_names(typed):
     write({"in/1.txt": "one", "in/2.txt": "two"})
     finish(typed, f"--seeds 1-2 {CONTAINER} sh -c 'echo $SLURM_ARRAY_TASK_ID in/*; cat $1' sh in/{{}}.txt")
     assert Path("elements/2/printed-output.txt").read_text() == "2 in/2.txt\ntwo"
-    batch = finish(typed, f"--seeds 1 {CONTAINER} sh -c 'cat in/$SLURM_ARRAY_TASK_ID.txt; echo done'")
-    assert "seed 1: the run has succeeded, but its log says: cat:" in " ".join(typed(f"result {batch}").err.split())
+    line = f"--seeds 1 {CONTAINER} sh -c 'cat in/$SLURM_ARRAY_TASK_ID.txt; echo done'"
+    assert "its log says that it lacked in/1.txt" in " ".join(typed(f"run {line}", errors.UnsentFiles).err.split())
+    finish(typed, f"--skip-missing {line}")
 
 
 def test_a_script_may_choose_its_file_by_its_variable_and_the_index_is_none_of_its_inputs(typed):

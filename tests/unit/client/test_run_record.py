@@ -185,3 +185,23 @@ def test_what_a_result_has_saved_is_no_unsent_input_of_its_job(out):
     assert [one.source for one in RunRecord(origin, parts).unsent()] == ["sums.txt"]
     later = msgspec.structs.replace(origin, read_ns=time.time_ns())  # for the next job, they are inputs
     assert len(RunRecord(later, parts).unsent()) > 1
+
+
+@pytest.mark.parametrize(
+    ("log", "is_lack"),
+    [
+        (f"cat: {RATES}: No such file or directory", True),
+        (f"cat: can't open '/work/{RATES}': No such file or directory", True),
+        ("wc: 'data/*.csv': No such file or directory", True),
+        (f"[Errno 2] No such file or directory: '{RATES}'", True),
+        (f"java.io.FileNotFoundException: {RATES} (No such file or directory)", True),
+        (f"{RATES}: line 2: nowhere.txt: No such file or directory", False),
+        (f"cat: /{RATES}: No such file or directory", False),
+    ],
+)
+def test_a_container_that_went_on_without_a_file_that_is_here_fails(log, is_lack):
+    origin = Origin(folder=os.getcwdb(), sent=(), read_ns=time.time_ns(), is_container=True, allowed=())
+    record = RunRecord(origin, [Element(0, "success", 0, b"")])
+    assert (f"--file {RATES}" in str(record.find_logged_lack(log.encode()))) == is_lack
+    record.accept([], skips_missing=True)
+    assert record.find_logged_lack(log.encode()) is None

@@ -6,6 +6,7 @@ import dataclasses
 import json
 import os
 import re
+import tarfile
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +20,7 @@ from quorate import Job
 from quorate.cli.jobs.each_run import draft_each
 from quorate.cli.jobs.explain_output import refusal
 from quorate.cli.options.job_options import JobOptions
+from quorate.client.chains.rules import identify_chain
 from quorate.client.draft import Draft, as_named
 from quorate.client.drafting import containers
 from quorate.client.drafting.containers import container_start
@@ -404,3 +406,35 @@ def test_each_needs_the_third_entry_only_for_its_large_files() -> None:
     options = JobOptions(container="tool.tar", input=Path("/dev/null"))
     drafts = draft_each(describe_files(["large", "lines"]), ["tool"], options, Path("out"), here=False)
     assert [list_versions(drafts.draft([place])) for place in (0, 1)] == [[3], [3, 2, 1]]
+
+
+ACCOUNTS = b"root:x:0:0::/root:/bin/sh\nada:x:7:7::/home/ada:/bin/sh\nbare:x:8:8::/home/bare:/bin/sh\n"
+
+
+@pytest.mark.parametrize(
+    ("settings", "variable"),
+    [
+        ({}, "HOME=/root"),
+        ({"User": "ada"}, "HOME=/home/ada"),
+        ({"User": "7:0"}, "HOME=/home/ada"),
+        ({"User": "bare"}, "HOME=/tmp"),
+        ({"User": ["no text"], "Env": ["HOME=/opt"]}, "HOME=/opt"),
+        ({"WorkingDir": "/data"}, "PWD=/data"),
+    ],
+)
+def test_a_container_gets_the_home_and_the_empty_workdir_of_its_image_and_keeps_its_name(
+    settings: dict[str, Any], variable: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def draft_with_names() -> tuple[Draft, bytes, bytes]:
+        draft = drafted("/opt/tool")
+        return draft, draft.fingerprint, identify_chain(draft, [], {"checkpoint_exit_code": 85})
+
+    files = [entry(name) for name in ("opt/tool", "root/.toolrc", "home/ada/.toolrc")]
+    content = layer(*files, entry("etc/passwd", ACCOUNTS), entry("data", type=tarfile.DIRTYPE))
+    Path("tool.tar").write_bytes(oci_archive([content], {"config": settings}))
+    monkeypatch.setattr("secrets.token_bytes", bytes)
+    draft, *names = draft_with_names()
+    assert variable in decode(draft.input, RunInput).workspace.environment
+    monkeypatch.setattr(containers, "_find_home", lambda image, note: "")  # as in release 0.8.0
+    monkeypatch.setattr(containers.RootTree, "list_folder", lambda tree, path: ["full"])
+    assert draft_with_names()[1:] == tuple(names)

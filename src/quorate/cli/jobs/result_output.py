@@ -200,6 +200,8 @@ async def write_result(
     record = RunRecord(origin := client.origin_of(view.job), parts)
     where.review(record, parts)
     logs = await _fetch_logs(client, view, found)
+    if lack := record.find_logged_lack(b"".join(logs)):
+        raise lack
     error = find_run_error(view, client.genesis.caps.limits, parts, b"".join(logs), origin)
     facts = _trust_as_data(found, view, where) | remarks_as_data(record.notes(), logs)
     facts |= origin.runtime_as_data() if origin else {}

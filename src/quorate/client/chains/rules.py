@@ -18,7 +18,7 @@ import msgspec
 from quorate import errors
 from quorate.client.batches.table_layout import LAYOUT_OPTIONS
 from quorate.client.chains.store import Chain, SegmentOutput
-from quorate.client.draft import Draft, as_named
+from quorate.client.draft import Draft, as_named, restore_variables
 from quorate.client.drafting.defaults import needs_fuel_first
 from quorate.client.drafting.runtime_choice import packed_draft, unchosen_variants
 from quorate.client.drafting.segment_drafts import draft_first_segment
@@ -110,7 +110,8 @@ def identify_chain(draft: Draft, words: Sequence[str], typed: Mapping[str, Any])
     own = given.workspace.files
     if is_script:  # the code that starts a script has the dates of its files, and changes with each release
         own = tuple(file for file in own if file.path != given.workspace.name and not file.path.startswith(PACKAGES))
-    workspace = msgspec.structs.replace(given.workspace, name="", files=own, segment=None, seed=b"")
+    workspace = restore_variables(given.workspace, draft.origin)
+    workspace = msgspec.structs.replace(workspace, name="", files=own, segment=None, seed=b"")
     large, _ = split_off_image(draft.local_files)
     return digest(
         "draft",

@@ -77,11 +77,12 @@ _loading = threading.Lock()
 
 class ContainerStart(NamedTuple):
     """How to start a container. `request` has the complete command as its arguments, and the complete environment.
-    `choices` lists the programs with their bytes, best first, and `named_choices` is for `Draft.named_choices`. A large
-    image is in `local_files`."""
+    `choices` lists the programs with their bytes, best first, and `named_choices` is for `Draft.named_choices`, as
+    `named_variables` is for `Origin`. A large image is in `local_files`."""
 
     choices: tuple[tuple[Program, bytes], ...]
     named_choices: tuple[tuple[Program, bytes], ...]
+    named_variables: dict[str, str]
     request: RunRequest
     local_files: tuple[LocalFile, ...]
     is_in_image: Callable[[str], bool]  # whether the image has this path in the directory where the command starts
@@ -95,11 +96,11 @@ def container_start(request: RunRequest) -> ContainerStart:
     entrypoint = image.settings.entrypoint if request.entrypoint is None else tuple(filter(None, [request.entrypoint]))
     command = (*entrypoint, *request.arguments)
     if request.entrypoint is not None or (request.arguments and not entrypoint):
-        folder = _image_folder(image.settings, image.tree, command, request.note)
+        folder = _image_folder(image.settings, image.tree, command)
     else:
         own_start = entrypoint if request.arguments else image.settings.command
         command = (*own_start, *request.arguments)
-        folder = _image_folder(image.settings._replace(command=own_start), image.tree, (), request.note)
+        folder = _image_folder(image.settings._replace(command=own_start), image.tree, ())
     if entrypoint:
         request = replace(request, files=(*request.files, *request.entrypoint_files))
     if not command:
@@ -109,19 +110,28 @@ def container_start(request: RunRequest) -> ContainerStart:
             fix="pass the command after --, as in: -- tool in.svg",
         )
     environment.pop(START_VARIABLE, None)  # the sandbox always overwrites this variable
+    named_folder, named_variables = folder, {}
+    if not folder and image.tree.folder and not image.tree.list_folder(image.tree.folder):
+        # An empty WORKDIR is where users of Docker mount their directory.
+        folder, named_variables[START_VARIABLE] = image.tree.folder, ""
+    elif not folder and image.settings.working_dir.strip("/") not in ("", WORK):
+        request.note(f"the command starts in /{WORK}, not in the image's WORKDIR {image.settings.working_dir[:80]!r}")
     if folder:
         environment[START_VARIABLE] = folder
+    if "HOME" not in {*own, *request.environment} and (home := _find_home(image, request.note)):
+        environment["HOME"], named_variables["HOME"] = home, USUAL_ENVIRONMENT["HOME"]
     path = _program_path(image.tree, command[0], environment["PATH"], folder)
     is_pinned = request.repeatable and can_pin(image, path, request.note)
     build = partial(_build_program, image, repeatable=request.repeatable)
     choices = tuple(starmap(build, _list_entries(image, (3,), folder, is_pinned=is_pinned)))
-    named = tuple(starmap(build, _list_entries(image, _list_named_versions(image, path), folder, is_pinned=is_pinned)))
+    entries_named = _list_entries(image, _list_named_versions(image, path), named_folder, is_pinned=is_pinned)
     large = LocalFile(IMAGE_PATH, str(image.path), image.status.st_size, image.status.st_mtime_ns)
     on_chosen = cache(partial(_note_chosen_entry, image, request.note))  # cached, so that each note is printed once
     request = replace(request, arguments=command, environment=environment, on_chosen=on_chosen)
     return ContainerStart(
         choices,
-        named,
+        tuple(starmap(build, entries_named)),
+        named_variables,
         request,
         (large,) if image.is_large else (),
         lambda name: image.tree.has(f"{folder or WORK}/{name}"),
@@ -194,7 +204,7 @@ def _build_program(image: CheckedImage, kind: str, entry: str, *, repeatable: bo
     return program, module
 
 
-def _image_folder(image: SavedImage, tree: RootTree, given: Sequence[str], note: Callable[[str], None]) -> str:
+def _image_folder(image: SavedImage, tree: RootTree, given: Sequence[str]) -> str:
     """Return the image's directory in which the command starts, or "" for the directory of the job's files. A user's
     command (`given`) that names nothing in the image's directory starts among the job's files."""
     words = [word for part in given or image.command for word in part.split() if word[0] != "/" and word.strip("./")]
@@ -206,9 +216,23 @@ def _image_folder(image: SavedImage, tree: RootTree, given: Sequence[str], note:
         raise InvalidField(
             "the image's own command expects to start in /, but a job cannot start there", field="command", fix=fix
         )
-    if image.working_dir.strip("/") not in ("", WORK):
-        note(f"the command starts in /{WORK}, not in the image's WORKDIR {image.working_dir[:80]!r}")
     return ""
+
+
+def _find_home(image: CheckedImage, note: Callable[[str], None]) -> str:
+    """Return the home of the image's USER, which Docker takes from /etc/passwd, or "" if the image has nothing in it."""
+    if not (file := image.tree.file("/etc/passwd")):
+        return ""
+    processor, user = image.settings.processor, image.settings.user.partition(":")[0] or "0"
+
+    def find(stream: IO[bytes]) -> str:
+        saved = read_images(stream)[processor]
+        accounts = (line.split(":") for line in _read_file(saved, file).decode(errors="replace").splitlines())
+        return next((fields[5] for fields in accounts if fields[6:] and user in (fields[0], fields[2])), "")
+
+    home: str = image.recall(f"home {processor} {user}", find, note)
+    is_path = home.startswith("/") and home.strip("/") and home.isprintable()
+    return home if is_path and image.tree.list_folder(home) else ""
 
 
 def _list_places(name: str, search_path: str, start: str) -> list[str]:

@@ -103,6 +103,7 @@ class Runnable(NamedTuple):
     pulled: PulledImage | None = None
     choices: Choices = ()
     named_choices: Choices = ()
+    named_variables: Mapping[str, str] = {}
     is_in_image: Callable[[str], bool] = lambda path: False  # whether a container has its own file of this name
     takes_seed: bool = False  # whether a module or a container draws its random numbers from the workspace's seed
 
@@ -166,6 +167,9 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
             origin, sent=sent, job=job, writes=tuple(writes), left_out=tuple(sieve.left_out)
         )
         origin = msgspec.structs.replace(origin, image=runnable.pulled, private_packages=runnable.private_packages)
+        origin = msgspec.structs.replace(
+            origin, is_container=request.container, named_variables=runnable.named_variables
+        )
         if request.container and not request.is_uploaded:
             note_unsent_in_shell(request, workspace, sent, runnable.is_in_image)
         is_call = any(step.kind == "function" for step in runnable.steps)
@@ -212,7 +216,7 @@ def refuse_script_options(request: RunRequest) -> None:
         ("package", request.versions.packages),
         ("python-version", request.versions.python),
         ("send-needed", request.needed == "send"),
-        ("skip-missing", request.needed == "skip"),
+        ("skip-missing", request.needed == "skip" and not request.container),
     ):
         if value:
             fix = "omit this option"
@@ -398,6 +402,7 @@ def _container(request: RunRequest) -> tuple[RunRequest, Runnable]:
         pulled=pulled,
         choices=start.choices,
         named_choices=start.named_choices,
+        named_variables=start.named_variables,
         is_in_image=start.is_in_image,
         takes_seed=request.repeatable,
     )

@@ -21,7 +21,7 @@ from quorate.client.local.local_run import RanHere
 from quorate.client.local.run_errors import error_of
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
-from quorate.client.results.remarks import Remark, find_missing_file, split_off_remarks
+from quorate.client.results.remarks import Remark, split_off_remarks
 from quorate.client.results.result import Result
 from quorate.client.results.result_files import SavedFile
 from quorate.client.results.tree_entries import describe_lost
@@ -256,16 +256,15 @@ class RunWork:
             if len(elements) > 1 and SHARED_LIMITS.get(element.status) in started.draft.left_open:
                 again.append(place)
                 continue
-            record = RunRecord(started.draft.origin, [element])
+            record = RunRecord(started.draft.origin, [element], is_one_of_many=True)
             notes = [line for line in record.notes() if line not in self.noted]
             self.noted.update(notes)
             lost = record.list_unaccepted_losses()
             error = explain(element, logs[index]) or (describe_lost(lost) if lost else None)
+            error = error or record.find_logged_lack(logs[index])
             share_micro = (paid_micro + index) // len(elements)  # these shares add up exactly
             self.results.save(place, element, error, started.job, share_micro)
             log, remarks = split_off_remarks(logs[index])
-            if element.ok and not self.show:
-                remarks += find_missing_file(log)
             self._keep_remarks(place, remarks)
             if self.show:
                 for text in filter(None, (log.decode(errors="replace").removesuffix("\n"), *notes)):

@@ -90,6 +90,9 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
     """The names of the user's variables that the script must not look for."""
     image: PulledImage | None = None
     """The container's image, if it came from a registry."""
+    is_container: bool = False
+    named_variables: Mapping[str, str] = {}
+    """The values that a container's variables had up to release 0.8.0, where they differ now. They name the job."""
     chain: str = ""
     """The id of the batch, if the job is a segment of one of its chains."""
 

@@ -63,6 +63,9 @@ TEXTS_MAX = 40_000
 """The maximum number of entries that are read from a record. A job records at most 5,000 of each kind."""
 LOG_END_CHARACTERS = 2000
 _CANNOT_OPEN = re.compile("cannot open|No such file|does not exist")
+_NO_SUCH_FILE = re.compile(r"""([^\s'"`:]{1,300})['"]?(?:: | \()No such file|No such file or directory: ['"]([^'"\n]+)""")
+"""Matches the name in the message of a shell, a Unix tool, R, Java or Python."""
+LOGGED_FILES_MAX = 200
 _DATABASE = b"SQLite format 3\0"  # the first bytes of an SQLite file
 _ALWAYS_SOUGHT = re.compile(r"(^|/)(__pycache__/|(matplotlibrc|matplotlib-config|\.Rprofile|\.Renviron[^/]*)$)")
 """Matches the files that Python, matplotlib and R look for on their own."""
@@ -330,12 +333,33 @@ class RunRecord:
         if unsent[0].is_module:
             raise missed_modules_error(self._origin.script, [each.source for each in unsent])
         sources = [each.source for each in unsent]
-        folder = self._folder
         message = f"{self._origin.script} looked for {some(sources)}, which the job did not have"
-        kinds = ("--dir" if os.path.isdir(os.path.join(folder, source)) else "--file" for source in sources)
-        options = shlex.join(word for pair in zip(kinds, sources[:OPTIONS_MAX], strict=False) for word in pair)
-        options = "--send-needed" if sources[OPTIONS_MAX:] else printable(options)
+        options = self._describe_sending(sources, "--send-needed")
         raise UnsentFiles(message, fix=f"start it again with {options}, or {self._describe_acceptance()}")
+
+    def find_logged_lack(self, log: bytes) -> UnsentFiles | None:
+        """Return the error for a container that has succeeded, although its log says that it did not find a file
+        which is here. Only a script has a record of what it looked for."""
+        origin = self._origin
+        if not (origin and origin.is_container and origin.folder) or origin.skips_missing:
+            return None
+        if not all(part.ok for part in self._parts):
+            return None
+        lines = (line for line in log.splitlines() if b"No such file" in line)
+        texts = (os.fsdecode(line[:LOG_END_CHARACTERS]) for line in islice(lines, LOGGED_FILES_MAX))
+        names = {(match[1] or match[2]).removeprefix("/work/") for match in map(_NO_SUCH_FILE.search, texts) if match}
+        patterns = [(name, "globbed") for name in names if name[:1] != "/" and "**" not in name and "\0" not in name]
+        found = self._found_here(origin, [one for one in patterns if not is_remote_path(one[0])])
+        if not (sources := sorted({one.source for one in islice(found, FILES_MAX)})):
+            return None
+        options = self._describe_sending(sources, "--dir .")
+        fix = f"start it again with {options}, and --file for each other input; or {self._describe_acceptance()}"
+        return UnsentFiles(f"the program's log says that it lacked {some(sources)}, which was not sent", fix=fix)
+
+    def _describe_sending(self, sources: Sequence[str], for_many: str) -> str:
+        kinds = ("--dir" if os.path.isdir(os.path.join(self._folder, source)) else "--file" for source in sources)
+        options = shlex.join(word for pair in zip(kinds, sources[:OPTIONS_MAX], strict=False) for word in pair)
+        return for_many if sources[OPTIONS_MAX:] else printable(options)
 
     def _describe_acceptance(self, word: str = "") -> str:
         """Return how to accept a run with the loss that --allow calls `word`, or else with missing files. `result`

@@ -16,7 +16,7 @@ from quorate.model.runs.output import STRAY_REMARK
 
 TEXT_LENGTH_MAX = 1_000
 ERROR_LINE_LENGTH_MAX = 200
-RemarkKind = Literal["left_out", "stray", "figure", "animation", "timing", "missing"]
+RemarkKind = Literal["left_out", "stray", "figure", "animation", "timing"]
 
 _AFTER_ERROR = re.compile(
     r"\W*$|quorate: |Execution halted$|Calls: |make(\[\d+\])?: \*\*\* \[|note: run with `RUST_BACKTRACE"
@@ -82,15 +82,6 @@ def find_last_error_line(log: bytes) -> str:
     lines = split_off_remarks(log)[0][-TEXT_LENGTH_MAX * 10 :].decode(errors="replace").splitlines()
     own = (line for line in map(str.strip, reversed(lines)) if not _AFTER_ERROR.match(line))
     return printable(next(own, "")[:ERROR_LINE_LENGTH_MAX])
-
-
-def find_missing_file(log: bytes) -> list[Remark]:
-    """Return a remark if a successful run has logged that a file was missing, after which a shell goes on."""
-    found = re.search(rb"(?m)^.{0,200}No such file or directory.{0,100}", log)
-    if not found:
-        return []
-    text = f"the run has succeeded, but its log says: {printable(found[0].decode(errors='replace'))}"
-    return [Remark("missing", text, "if it needs that file, send it with --file or --dir")]
 
 
 def list_cures(log: bytes) -> list[str]:

@@ -102,6 +102,7 @@ class _StartSettings(msgspec.Struct, rename="pascal"):
     cmd: tuple[str, ...] | None = None
     working_dir: str | None = None
     volumes: msgspec.Raw = msgspec.Raw(b"null")  # decoded later, because versions 1 and 2 accept any value here
+    user: msgspec.Raw = msgspec.Raw(b"null")  # released versions accept any value here too
 
 
 class _LayerDigests(msgspec.Struct):
@@ -134,6 +135,7 @@ class SavedImage(NamedTuple):
     volumes: tuple[str, ...] = ()
     needs_version_3: bool = False
     """Whether `read_image` would not return this image, because of other entries in the archive or an empty layer."""
+    user: str = ""
 
     def order_layers(self) -> list[tuple[int, ImageLayer]]:
         """Return (index, layer) pairs in archive order. Seeking backwards would decompress the archive again."""
@@ -185,7 +187,10 @@ def _load_image(files: _ArchiveFiles, paths: _ImagePaths) -> SavedImage:
     with contextlib.suppress(msgspec.MsgspecError, ValueError):
         volumes = tuple(sorted(msgspec.json.decode(start.volumes, type=dict[str, msgspec.Raw])))
     working_dir = start.working_dir or "/"
-    return SavedImage(config.architecture, start.env or (), command, layers, working_dir, entrypoint, volumes)
+    image = SavedImage(config.architecture, start.env or (), command, layers, working_dir, entrypoint, volumes)
+    with contextlib.suppress(msgspec.MsgspecError, ValueError):
+        image = image._replace(user=msgspec.json.decode(start.user, type=str))
+    return image
 
 
 def _find_images(files: _ArchiveFiles) -> dict[str, SavedImage]:

@@ -152,6 +152,11 @@ class RootTree:
         found = self._lookup(self._resolve(path.split("/")))
         return found if isinstance(found, LayerFile) else None
 
+    def list_folder(self, path: str) -> list[str]:
+        """Return the names in a directory, or none if `path` is no directory."""
+        found = self._lookup(self._resolve(path.split("/")))
+        return list(found) if isinstance(found, dict) else []
+
     def can_execute(self, path: str) -> bool:
         found = self.file(path)
         return found is not None and bool(found.mode & 0o111)
