@@ -27,7 +27,7 @@ _NATIVE = (
     *("native", "native_zone", "data_links", "static_findings", "journal", "programs", "root_names"),
     *("interpreter", "older_pythons", "handover", "compilers", "package_build", "python2", "tool_state"),
     *("ipython_notebook", "ipython_shell", "ipython_outputs", "ipython_commands", "ipython_inline"),
-    *("chunk", "chunk_template", "chunk_tree", "saved_files", "call_clock"),
+    *("chunk", "chunk_template", "chunk_tree", "saved_files", "call_clock", "orphans"),
     *("for_multiprocessing_context", "for_loky_backend_utils", "for_joblib_externals_loky_backend_utils"),
     *("for_cv2", "for_multiprocessing_connection", "for_numba_core_fastmathpass", "for_webbrowser"),
     *("for_multiprocessing_process", "listed_patterns", "missed_packages", "r_startup", "step_failures"),

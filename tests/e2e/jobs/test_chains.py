@@ -19,7 +19,7 @@ from quorate import errors
 from quorate.api.error_codes import exit_code
 from quorate.client.batches.records import find_batch, list_batches
 from quorate.client.chains import local_chains
-from quorate.client.chains.rules import LOST_STATE
+from quorate.client.chains.rules import KEEP_STATE
 from quorate.node.deployment.configs import Switches
 from quorate.receipt.chain import verify_chain
 
@@ -163,17 +163,15 @@ def test_the_errors_of_a_voted_chain_name_the_likely_cause(typed):
 @pytest.mark.parametrize(
     ("place", "save", "name"), [("--proof trust", "ln -sf /tmp newest", "newest"), ("--here", "mkdir tmp", "tmp")]
 )
-def test_a_chain_that_loses_its_state_warns_once_before_it_ends(typed, place, save, name):
+def test_a_chain_that_loses_its_state_stops_unless_that_is_allowed(typed, place, save, name):
     require_containers()
     Path("tool.tar").write_bytes(busybox_image())
     script = f"echo . >> steps; {save}; [ $(busybox wc -l < steps) = 3 ] || exit 85; echo the end >&2"
-    shown = typed(f"run {place} --checkpoint-exit-code 85 --out out --container tool.tar -- sh -c '{script}'").err
-    assert (shown.count("left out"), shown.count(f"namely {name};"), shown.count(LOST_STATE)) == (1, 1, 1)
-    assert shown.index(LOST_STATE) < shown.index("the end")
-    if place != "--here":
-        for command in ("status", "result --out out"):
-            assert typed(command).err.count(LOST_STATE) == 1
-            assert LOST_STATE in json.loads(typed(f"{command} --json").out)["notes"]
+    line = f"{place} --checkpoint-exit-code 85 --out out --container tool.tar -- sh -c '{script}'"
+    shown = " ".join(typed(f"run {line}", errors.JobFailed).err.split())
+    assert (f"namely {name}" in shown, f"{KEEP_STATE}--allow lost-files" in shown) == (True, True)
+    assert typed(f"run --allow lost-files {line}").err.count(f"namely {name};") == 1
+    assert Path("out/steps").read_text() == ".\n" * 3
 
 
 @pytest.mark.parametrize("place", ["--proof trust", "--here"])
@@ -183,18 +181,23 @@ def test_among_several_chains_the_one_that_loses_its_state_is_named(typed, place
     write({"in/a.txt": "true", "in/b.txt": "ln -sf /tmp/steps newest"})
     script = "echo . >> steps; sh $1; [ $(busybox wc -l < steps) = 2 ] || exit 85"
     line = f"run {place} --checkpoint-exit-code 85 --each 'in/*.txt' --container tool.tar -- sh -c '{script}' sh {{}}"
-    assert typed(line).err.count(f"first for in/b.txt: {LOST_STATE}") == 1
-    if place != "--here":
-        whole, lost = json.loads(typed("result --json").out)["elements"]
-        assert ("remarks" in whole, LOST_STATE in lost["remarks"]) == (False, True)
+    assert "namely newest" in " ".join(typed(line, errors.JobFailed).err.split())
+    assert [Path(f"elements/{name}/steps").exists() for name in "ab"] == [True, False]
 
 
-def test_a_script_is_warned_of_a_checkpoint_in_tmp_but_not_of_one_that_its_last_segment_leaves(typed):
+def test_a_script_stops_at_a_checkpoint_in_tmp_but_not_at_one_that_its_last_segment_leaves(typed):
     write({"first.py": COUNT.replace('"first.txt"', '"/tmp/first.txt"')})
     write({"last.py": COUNT.replace("sys.exit(", "step == last and open('/tmp/last.txt', 'w').close()\nsys.exit(")})
-    for name, warnings in (("first", 1), ("last", 0)):
-        shown = typed(f"run --here {CHAIN} --out ../{name} --file last.txt {name}.py last.txt").err
-        assert (shown.count(f"left /tmp/{name}.txt"), shown.count(LOST_STATE)) == (1, warnings)
+    for name, error in (("first", errors.JobFailed), ("last", None)):
+        shown = typed(f"run --here {CHAIN} --out ../{name} --file last.txt {name}.py last.txt", error).err
+        assert shown.count(f"left /tmp/{name}.txt") == 1
+
+
+def test_a_chain_stops_if_a_segment_looks_for_a_file_that_no_vote_has_passed_on(typed):
+    write({"sum.py": COUNT.replace("sys.exit(", "open('sums.txt', 'a').write('1')\nsys.exit(").replace("== 2", "== 9")})
+    line = f"{CHAIN} --here --vote-on step.txt --out out --file last.txt sum.py last.txt"
+    assert "looked for sums.txt, which an earlier" in " ".join(typed(f"run {line}", errors.JobFailed).err.split())
+    typed(f"run --allow lost-files {line}")
 
 
 @pytest.mark.parametrize("place", ["", "--here"])
@@ -310,7 +313,6 @@ def test_a_training_that_resumes_from_a_link_equals_its_plain_run(typed, options
     write({"train.py": TRAIN.replace("TARGET", target)})
     done = typed(f"run {options} --checkpoint-exit-code 85 --out out train.py")
     assert (Path("out/history.txt").read_text(), Path("out/tmp/3.ckpt").read_text()) == ("1\n2\n3\n", "3")
-    assert LOST_STATE not in done.err
     assert "last.ckpt -> " in done.err
 
 
@@ -327,7 +329,6 @@ def test_a_container_keeps_the_reserved_directories_that_it_names_and_links_into
         {"2.ckpt": "2\n", "3.ckpt": "3\n"},
         5_000_000,
     )
-    assert LOST_STATE not in done.err
     assert "limit: resume or tmp" in typed(f"{line.replace('tmp/', 'usr')} -- sh train.sh", errors.InvalidField).err
 
 

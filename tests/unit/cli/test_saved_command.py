@@ -220,8 +220,9 @@ def test_piped_input_is_neither_saved_nor_read(quorate, runs) -> None:
     with piped(b""):
         assert quorate("run --save a.py").code == 0
     with piped(b"1\n") as pipe:
-        assert "does not read standard input" in quorate("run").err
-        assert os.read(pipe, 9) == b"1\n"
+        assert "a saved command does not read it" in quorate("run").err
+        assert (os.read(pipe, 9), len(runs)) == (b"1\n", 1)
+        assert quorate("run").code == 0
     assert runs[1].options.input == Path(os.devnull)
 
 

@@ -10,6 +10,7 @@ import pytest
 
 from quorate.cli.terminal import standard_input
 from quorate.cli.terminal.standard_input import is_redirected
+from quorate.errors import InvalidField
 
 
 @pytest.fixture(autouse=True)
@@ -39,3 +40,15 @@ def test_an_inherited_pipe_is_taken_only_if_it_has_data(capfd: pytest.CaptureFix
     assert (os.read(reader, 9), capfd.readouterr().err) == (b"hello", "")
     os.close(reader)
     os.close(writer)
+
+
+def test_input_that_comes_late_is_refused_and_an_idle_or_closed_pipe_is_not() -> None:
+    reader, writer = os.pipe()
+    standard_input.refuse_unread("it is late", reader)
+    os.write(writer, b"hello")
+    os.close(writer)
+    with pytest.raises(InvalidField, match=r"it is late.*--input -"):
+        standard_input.refuse_unread("it is late", reader)
+    assert os.read(reader, 9) == b"hello"
+    standard_input.refuse_unread("it is late", reader)
+    os.close(reader)

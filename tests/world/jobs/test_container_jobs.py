@@ -26,6 +26,7 @@ from quorate.client.drafting import containers
 from quorate.client.drafting.containers import container_start
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.each.file_drafts import describe_files
+from quorate.client.formatting import run_endings
 from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused, UnreadableFile, UserError
 from quorate.execute.containers.packing import oci_archive
 from quorate.execute.containers.task import entry_version
@@ -438,3 +439,8 @@ def test_a_container_gets_the_home_and_the_empty_workdir_of_its_image_and_keeps_
     monkeypatch.setattr(containers, "_find_home", lambda image, note: "")  # as in release 0.8.0
     monkeypatch.setattr(containers.RootTree, "list_folder", lambda tree, path: ["full"])
     assert draft_with_names()[1:] == tuple(names)
+
+
+def test_a_program_that_fails_at_ptrace_is_told_that_no_job_may_use_it() -> None:
+    log = b"strace: ptrace(PTRACE_TRACEME, ...): Function not implemented\nstrace: Process 5 detached\n"
+    assert "called ptrace, which no job may use" in run_endings._from_log("ended", log, is_native=False)[0]

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import dataclasses
 import os
-import select
-import stat
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, TypeVar, get_args
@@ -106,7 +104,7 @@ def run_in_project(
     applied = omit_table_layout(list_typed(options)) if used.each_row else list_typed(options)
     require_honoured(mode, applied)  # the saved options may conflict with each other, or with typed ones
     if is_saved and options.input is None and options.array is None:
-        _warn_of_unread_input()
+        standard_input.refuse_unread("a saved command does not read it")
         options = dataclasses.replace(options, input=Path(os.devnull))
     words = (typed_path(used.program) if is_saved else used.program, *used.arguments)
     require_script(words[0], words[1:])
@@ -156,19 +154,6 @@ def _apply(options: _Options, command: SavedCommand) -> _Options:
         name: Path(local_path(name, values[name])) for name in _PATHS if values.get(name) is not None
     }
     return dataclasses.replace(options, **(values | paths))
-
-
-def _warn_of_unread_input() -> None:
-    """Warn if standard input has data. Do not read it, because it may be meant for an enclosing shell loop."""
-    try:
-        found = os.fstat(0)
-    except OSError:
-        return
-    watcher = select.poll()
-    watcher.register(0, select.POLLIN)
-    is_filled_pipe = stat.S_ISFIFO(found.st_mode) and any(events & select.POLLIN for _, events in watcher.poll(0))
-    if is_filled_pipe or (stat.S_ISREG(found.st_mode) and found.st_size):
-        render.note_field("warning", "a saved command does not read standard input; --input - passes it on")
 
 
 def _announce(before: SavedCommand | None, command: SavedCommand, output: OutputOptions) -> None:

@@ -29,7 +29,7 @@ from quorate.cli.options.help_pages import (
 from quorate.cli.options.job_options import CLOCKS, WHAT, JobOptions, per_mille
 from quorate.cli.options.modes import PROJECTS, SPLITS, Mode
 from quorate.cli.options.option_checks import list_typed
-from quorate.cli.terminal import render
+from quorate.cli.terminal import render, standard_input
 from quorate.cli.terminal.foreground import with_client
 from quorate.client.local.missing_file_reruns import RunAllowance
 from quorate.client.local.places import HERE, Place
@@ -251,6 +251,8 @@ def _review(draft: Draft, options: JobOptions, where: Destination, record: RunRe
     from quorate.model.job import INPUT_BYTES_MAX
     from quorate.model.runs.trap import RunStatus
 
+    if options.input is None and options.array is None and draft.request and not any(draft.request.inputs):
+        standard_input.refuse_unread("it came after the program had started without it")
     record.require_complete(draft.on_unsent)
     request = draft.request
     has_failed = any(part.status in (RunStatus.NONZERO_EXIT, RunStatus.UNREACHABLE) for part in parts)

@@ -14,6 +14,7 @@ import sys
 from pathlib import Path
 
 from quorate.cli.terminal import render
+from quorate.errors import InvalidField
 from quorate.files.operating_system import await_input
 from quorate.files.saved_text import read_bytes
 
@@ -37,6 +38,29 @@ def is_redirected(descriptor: int = 0) -> bool:
         return True
     render.note_field("warning", "no data has arrived on standard input, so none is sent; --input - waits for it")
     return False
+
+
+def refuse_unread(cause: str, descriptor: int = 0) -> None:
+    """Raise InvalidField if there is input that the program does not get. Read nothing, because it may be meant for an
+    enclosing shell loop."""
+    with contextlib.suppress(OSError):
+        if _has_unread_data(descriptor):
+            fix = f"add --input - to pass it on, or < {os.devnull} to run without it"
+            raise InvalidField(f"standard input has data, but {cause}", field="input", fix=fix)
+
+
+def _has_unread_data(descriptor: int) -> bool:
+    found = os.fstat(descriptor)
+    if stat.S_ISREG(found.st_mode):
+        return os.lseek(descriptor, 0, os.SEEK_CUR) < found.st_size
+    if sys.platform == "win32" or stat.S_ISCHR(found.st_mode):
+        return False
+    import fcntl
+    import termios
+
+    if await_input(descriptor, 0):  # the pipe or socket has data, or has ended
+        return any(fcntl.ioctl(descriptor, termios.FIONREAD, bytes(4)))
+    return sys.platform == "linux" and stat.S_ISFIFO(found.st_mode) and _is_output_of_a_process(found)
 
 
 def _is_output_of_a_process(pipe: os.stat_result) -> bool:

@@ -281,7 +281,8 @@ class ChainWork(RunWork):
         origin = compute.origin_of(result.job)
         record, seen = rules.read_record(chain, origin, element, self._order.checkpoint_exit_code)
         record.require_complete(None)
-        chain.add_notes(rules.list_loss_notes(seen, record, log, is_last=element.ok))
+        rules.require_state(chain, record, log, has_next=seen.ok and not element.ok)
+        chain.add_notes(rules.list_loss_notes(record, log))
         if not seen.ok:
             return False
         draft = chain.read_draft()

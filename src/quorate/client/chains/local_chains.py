@@ -96,7 +96,8 @@ def run_segments(
             element = rules.accept_removed_state(chain, ran.elements[0], ran.logs[0])
             record, seen = rules.read_record(chain, draft.origin, element, exit_code)
             review(record, [seen])
-            chain.add_notes(rules.list_loss_notes(seen, record, ran.logs[0], is_last=element.ok))
+            rules.require_state(chain, record, ran.logs[0], has_next=seen.ok and not element.ok)
+            chain.add_notes(rules.list_loss_notes(record, ran.logs[0]))
             if element.ok or not seen.ok:
                 printed = rules.build_segment_output(element, ran.logs[0], ran.output)
                 return LocalEnd(draft, ran, rules.join_segments(element, [*chain.list_outputs(), printed]))

@@ -27,13 +27,14 @@ from quorate.client.records.draft_origin import Origin
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import hash_content, list_contents
-from quorate.client.results.remarks import find_remarks
+from quorate.client.results.remarks import find_remarks, is_loss
 from quorate.crypto.digests import KEY_BYTES, digest
+from quorate.errors import Fix, Options
 from quorate.execute.containers.task import split_off_image
 from quorate.execute.kinds import kind_of
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
-from quorate.model.demands import SCRIPT_WORDS
+from quorate.model.demands import LOST_FILES, SCRIPT_WORDS
 from quorate.model.runs.output import INCOMPLETE_REMARK, Output
 from quorate.model.runs.segments import can_be_state, list_folders_above
 from quorate.model.runs.trap import NO_MATCH, RunStatus
@@ -53,10 +54,9 @@ FUEL_FIRST = (
     "stopped when its own clock shows a fifth of the time limit"
 )
 LESS_FUEL = "to get the files of a WebAssembly segment, pass a --fuel that runs out before its time does"
-LOST_STATE = (
-    "what a segment does not return is missing in the next, so a program that resumes from it starts again and may "
-    "never end. If yours does, stop the chain. A container keeps tmp/ or resume/ with --keep-dir tmp or --keep-dir "
-    "resume. A link must point within the state"
+KEEP_STATE = (
+    "keep the state in the working directory, with links only within it; a container keeps tmp/ or resume/ with "
+    "--keep-dir tmp or --keep-dir resume. If the next segment does not need that, add "
 )
 KEPT_PACKAGES = "a chain keeps the runtime and packages that it began with; --force begins again"
 CHANGEABLE_OPTIONS = frozenset(
@@ -162,14 +162,29 @@ def list_date_notes(draft: Draft, following: Draft) -> dict[str, str]:
     return notes
 
 
-def list_loss_notes(seen: Element, record: RunRecord, log: bytes, *, is_last: bool) -> dict[str, str]:
-    """Return notes, by their cause, on what a segment has not returned. `read_record` gives `record` and `seen`."""
+def list_loss_notes(record: RunRecord, log: bytes) -> dict[str, str]:
+    """Return notes, by their cause, on what a segment has not returned."""
     notes: dict[str, str] = {remark.kind: str(remark) for remark in find_remarks(log)}
     if line := record.describe_temporary_files():
         notes["temporary"] = line
-    if seen.ok and not is_last and not notes.keys().isdisjoint(("left_out", "stray", "temporary")):
-        notes["lost_state"] = LOST_STATE
     return notes
+
+
+def require_state(chain: Chain, record: RunRecord, log: bytes, *, has_next: bool) -> None:
+    """Raise an error if a segment has lacked a file, or if the next would, because the program would then begin again
+    or go on with a part of its state. `read_record` gives the `record`."""
+    if lack := record.find_logged_lack(log):
+        raise lack
+    if record.accepts_lost_state():
+        return
+    if names := record.list_sought(chain.list_written_paths(is_voted=False), log):
+        message = f"the program looked for {some(names)}, which an earlier segment wrote but no --vote-on matches"
+        fix = Fix("name it with --vote-on too; if the program does not need it, add ", Options(allow=[LOST_FILES]))
+        raise errors.JobFailed(message, field=FIELD, fix=fix)
+    lost = [remark.text for remark in find_remarks(log) if is_loss(remark)]
+    if has_next and (causes := [*lost, *filter(None, [record.describe_temporary_files()])]):
+        message = f"not all that the program left passes to the next segment ({'; '.join(causes)})"
+        raise errors.JobFailed(message, field=FIELD, fix=Fix(KEEP_STATE, Options(allow=[LOST_FILES])))
 
 
 def accept_removed_state(chain: Chain, element: Element, log: bytes) -> Element:

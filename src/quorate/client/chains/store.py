@@ -114,10 +114,11 @@ class Chain:
         with self.batch.transaction() as database:
             database.executemany("INSERT OR IGNORE INTO notes VALUES (?, ?, ?)", rows)
 
-    def list_written_paths(self) -> list[str]:
-        """Return the paths that have been part of the state, even if a later segment has removed them."""
+    def list_written_paths(self, *, is_voted: bool = True) -> list[str]:
+        """Return the paths that have been part of the state, even if a later segment has removed them, or else those
+        that it lacks because no vote covers them."""
         with self.batch.transaction() as database:
-            rows = database.execute("SELECT path FROM paths WHERE run = ? AND is_voted", (self.run,))
+            rows = database.execute("SELECT path FROM paths WHERE run = ? AND is_voted = ?", (self.run, is_voted))
             return [path for (path,) in rows]
 
     def add(

@@ -220,7 +220,7 @@ def _image_folder(image: SavedImage, tree: RootTree, given: Sequence[str]) -> st
 
 
 def _find_home(image: CheckedImage, note: Callable[[str], None]) -> str:
-    """Return the home of the image's USER, which Docker takes from /etc/passwd, or "" if the image has nothing in it."""
+    """Return the home of the image's USER, which Docker takes from /etc/passwd, or "" if that home is empty."""
     if not (file := image.tree.file("/etc/passwd")):
         return ""
     processor, user = image.settings.processor, image.settings.user.partition(":")[0] or "0"

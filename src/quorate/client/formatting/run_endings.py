@@ -31,6 +31,7 @@ MORE, MORE_MEMORY = 10, 2
 REMARK, REASON_MAX = "quorate: ", 240  # the prefix of the runtime's own log lines; the longest reason shown
 NAME_MAX = 80  # the most characters of a path that are shown
 _MISSING_LIBRARY = re.compile(rb"fatal error: ([!-~]{1,80}): No such file|cannot find (-l\w{1,80})")
+_DENIED_PTRACE = re.compile(rb"(?i)ptrace.*(Function not implemented|Operation not permitted)")
 _ERROR_OF_PYTHON_2_CODE = re.compile(
     r"name '(xrange|unicode|basestring|raw_input|execfile|long|reduce)' is not|'dict' .* '(iter[a-z]+|has_key)'"
     r"|Missing parentheses in call|TabError|'(map|zip|dict_keys|dict_values)' object"
@@ -163,6 +164,8 @@ def _from_log(ended: str, log: bytes, is_native: bool) -> tuple[str, str]:
     if is_native and not last.startswith(REMARK) and (library := _MISSING_LIBRARY.search(log[-1000:])):
         message = f"{ended}: the compiler did not find {(library[1] or library[2]).decode()}"
         return message, "if that belongs to a library, list its package from conda-forge in environment.yml"
+    if not last.startswith(REMARK) and _DENIED_PTRACE.search(log[-1000:]):
+        return f"{ended}: it called ptrace, which no job may use", "run the program without a debugger or tracer"
     if last.startswith(REMARK):
         reason, fix = (part[:REASON_MAX] for part in errors.cause_and_fix(line.removeprefix(REMARK)))
         if not fix:

@@ -63,7 +63,9 @@ TEXTS_MAX = 40_000
 """The maximum number of entries that are read from a record. A job records at most 5,000 of each kind."""
 LOG_END_CHARACTERS = 2000
 _CANNOT_OPEN = re.compile("cannot open|No such file|does not exist")
-_NO_SUCH_FILE = re.compile(r"""([^\s'"`:]{1,300})['"]?(?:: | \()No such file|No such file or directory: ['"]([^'"\n]+)""")
+_NO_SUCH_FILE = re.compile(
+    r"""([^\s'"`:]{1,300})['"]?(?:: | \()No such file|No such file or directory: ['"]([^'"\n]+)"""
+)
 """Matches the name in the message of a shell, a Unix tool, R, Java or Python."""
 LOGGED_FILES_MAX = 200
 _DATABASE = b"SQLite format 3\0"  # the first bytes of an SQLite file
@@ -345,11 +347,7 @@ class RunRecord:
             return None
         if not all(part.ok for part in self._parts):
             return None
-        lines = (line for line in log.splitlines() if b"No such file" in line)
-        texts = (os.fsdecode(line[:LOG_END_CHARACTERS]) for line in islice(lines, LOGGED_FILES_MAX))
-        names = {(match[1] or match[2]).removeprefix("/work/") for match in map(_NO_SUCH_FILE.search, texts) if match}
-        patterns = [(name, "globbed") for name in names if name[:1] != "/" and "**" not in name and "\0" not in name]
-        found = self._found_here(origin, [one for one in patterns if not is_remote_path(one[0])])
+        found = self._found_here(origin, [(name, "globbed") for name in _list_logged_names(log)])
         if not (sources := sorted({one.source for one in islice(found, FILES_MAX)})):
             return None
         options = self._describe_sending(sources, "--dir .")
@@ -570,6 +568,15 @@ class RunRecord:
         """Return what the runs have left and their results cannot contain, unless the user has accepted that."""
         return [] if self._allows(LOST_FILES) else [name for part in self._parts for name in list_lost(part)]
 
+    def accepts_lost_state(self) -> bool:
+        """Return whether a chain may lose a part of its state, as one may that 0.8.0 or an earlier release began."""
+        return self._origin is None or self._origin.allowed is None or self._allows(LOST_FILES)
+
+    def list_sought(self, paths: Iterable[str], log: bytes) -> list[str]:
+        """Return the names of those of the job's `paths` that the run looked for in vain."""
+        sought = {*map(_relative, self._of("missing")), *map(posixpath.normpath, _list_logged_names(log))}
+        return sorted(sought.intersection(map(name_of, paths)))
+
     def is_executed_notebook(self, path: str) -> bool:
         """Return whether this result file is the notebook that ran, which Jupyter saves under another name too."""
         return self._origin is not None and path == self._origin.script and path.lower().endswith(".ipynb")
@@ -657,6 +664,14 @@ def list_compiler_warnings(recorded: Callable[[str], list[str]]) -> Iterator[str
         yield f"{some(names)} was linked with -static, so it sees the real clock, random numbers and processor"
     if names := recorded("approximate_programs"):
         yield f"{some(names)} has approximate instructions, as -Ofast writes them, which differ between processors"
+
+
+def _list_logged_names(log: bytes) -> set[str]:
+    """Return the relative paths and patterns of which a log says that there is no such file."""
+    lines = islice((line for line in log.splitlines() if b"No such file" in line), LOGGED_FILES_MAX)
+    matches = (_NO_SUCH_FILE.search(os.fsdecode(line[:LOG_END_CHARACTERS])) for line in lines)
+    names = {(match[1] or match[2]).removeprefix("/work/") for match in matches if match}
+    return {name for name in names if not re.search(r"^/|\*\*|\0", name) and not is_remote_path(name)}
 
 
 def _roots(origin: Origin, folder: str, recorded: str) -> Iterator[tuple[str, str, str]]:

@@ -69,6 +69,15 @@ def find_remarks(log: bytes) -> list[Remark]:
     return remarks
 
 
+def is_loss(remark: Remark) -> bool:
+    """Return whether the remark names something besides the settings and logs that programs keep for themselves."""
+    if remark.kind != "stray":
+        return remark.kind == "left_out"
+    from quorate.execute.sandbox.stray_files import list_stray_results  # slow import
+
+    return bool(list_stray_results({tuple(path.split("/")) for path in re.findall("'/([^']+)'", remark.text)}))
+
+
 def split_off_remarks(log: bytes) -> tuple[bytes, list[Remark]]:
     """Return the log without its remarks, and those remarks, for a command that prints the logs of many runs."""
     remarks = find_remarks(log)

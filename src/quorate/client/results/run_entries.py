@@ -11,12 +11,13 @@ from typing import TypeVar
 
 from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import hash_content, list_contents
-from quorate.client.results.tree_entries import Deleted, Entry, Folder, Link, WithMode
+from quorate.client.results.tree_entries import RUNNING_PROCESS, Deleted, Entry, Folder, Link, WithMode
 from quorate.errors import InvalidField, MalformedBytes
 from quorate.execute.native.array_elements import move_path
 from quorate.execute.trees.input_trees import find_destination, list_with_parents
 from quorate.execute.trees.result_trees import read_result_tree
 from quorate.files.job_paths import name_of
+from quorate.files.recorded_texts import list_recorded_texts
 from quorate.model.runs.trap import RunStatus
 from quorate.model.runs.workspace import require_paths
 
@@ -70,7 +71,8 @@ def is_stopped(element: Element) -> bool:
 
 def list_lost(element: Element) -> list[str]:
     """Return some of what the run has left and its result cannot contain."""
-    return [*map(name_of, read_result_tree(element.record).lost)]
+    is_cut_off = any(list_recorded_texts(element.record, "orphans"))  # without a text, it may be an idle helper
+    return [*map(name_of, read_result_tree(element.record).lost), *([RUNNING_PROCESS] if is_cut_off else [])]
 
 
 def _require_valid(paths: Collection[str]) -> None:

@@ -12,6 +12,9 @@ from quorate.files.file_formatting import printable, some
 from quorate.files.undo import hash_link
 from quorate.model.demands import LOST_FILES
 
+RUNNING_PROCESS = "a running process"
+"""Stands among the names of what is lost for the output of a process that a script has not waited for."""
+
 
 @dataclass(frozen=True)
 class WithMode:
@@ -52,6 +55,10 @@ def hash_entry(entry: Entry) -> bytes:
 
 
 def describe_lost(names: Sequence[str]) -> InvalidField:
+    if RUNNING_PROCESS in names:
+        message = "the script left a process running, which was ended 5 s later; what it had written by then is saved"
+        way = "wait for it in the script, as a shell does with `wait`, or end it there; if it does not matter, add "
+        return InvalidField(message, field="result", fix=Fix(way, Options(allow=[LOST_FILES])))
     message = f"the program left {some(names)}, which a result cannot contain; the rest is saved"
     way = "let it write only files, directories and links within its working directory; if you do not need that, add "
     return InvalidField(printable(message), field="result", fix=Fix(way, Options(allow=[LOST_FILES])))

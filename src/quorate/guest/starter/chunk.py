@@ -91,8 +91,6 @@ class _Chunk:
         if limit:  # each provider stops it at another moment, so it leaves nothing
             self._restore()
             return limit, 0, b"", b"", {}
-        if report[3] and not code:
-            append("orphans", "")
         path, _, content = template.get(template.ANSWER).partition(b"\0")
         files = self._files_left()
         if files is None:
@@ -110,6 +108,9 @@ class _Chunk:
             for reader, _ in ready:
                 streams[reader] += os.read(reader, READ_BYTES) or os._exit(137)  # the call has killed the template
             del log[half:-half]
+            # A call that has succeeded in time, but left a process. After the first kill, none is left.
+            if report == b"\0\0\0\1" and part("orphans").is_any_working(native.processes() - self._own_processes):
+                append("orphans", "working")
             if len(output) > self._output_bytes or (report and report[3]):
                 self._kill()
         return bytes(report), bytes(output), bytes(log)

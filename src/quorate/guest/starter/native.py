@@ -187,8 +187,10 @@ def processes() -> "set[str]":
 
 def _wait_for_orphans() -> None:
     """On the user's machine, a process that the script has not waited for would go on."""
+    own = {"1", os.readlink("/proc/self")}
     for _ in range(ORPHANS_WAIT_STEPS):
-        if processes() <= {"1", os.readlink("/proc/self")}:
+        if processes() <= own:
             return
         time.sleep(STEP_S)
-    note("orphans")
+    if part("orphans").is_any_working(processes() - own):
+        note("orphans", "working")

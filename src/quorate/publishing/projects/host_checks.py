@@ -12,6 +12,9 @@ from quorate.publishing.project_view import list_parents
 from quorate.publishing.projects.step_results import StepRun, match_patterns
 from quorate.scripts.excluded_files import has_secret_name
 
+IN_PLACE_OF_PUBLISH = " (for that, type quorate run --bundle FILE in place of quorate publish FILE)"
+"""The host does not know which command the user has typed, and `publish` has neither --dir nor --skip-missing."""
+
 
 def require_none_sought(steps: Sequence[StepRun], unsent: Sequence[str]) -> None:
     """Raise UnsentFiles if a step has looked for one of the `unsent` names. Directory names end with a slash."""
@@ -22,9 +25,8 @@ def require_none_sought(steps: Sequence[StepRun], unsent: Sequence[str]) -> None
     for name in unsent:
         if name.rstrip("/") in sought or _is_listed(name.rstrip("/"), patterns):
             sent = Options(dirs=[name]) if name.endswith("/") else Options(files=[name])
-            fix = Fix("add ", sent, ", or ", Options(skip_missing=True))
-            if name.startswith("../"):
-                fix = Fix("run the command in a directory above it, or add ", Options(skip_missing=True))
+            way = ("run the command in a directory above it",) if name.startswith("../") else ("add ", sent)
+            fix = Fix(*way, ", or add ", Options(skip_missing=True), IN_PLACE_OF_PUBLISH)
             raise UnsentFiles(f"a step has looked for {name}, which was not sent to the host", fix=fix)
 
 
