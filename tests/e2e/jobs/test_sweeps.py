@@ -96,7 +96,8 @@ def test_a_container_gets_its_seed_and_only_the_file_that_the_seed_names(typed):
     finish(typed, f"--seeds 1-2 {CONTAINER} sh -c 'echo $SLURM_ARRAY_TASK_ID in/*; cat $1' sh in/{{}}.txt")
     assert Path("elements/2/printed-output.txt").read_text() == "2 in/2.txt\ntwo"
     line = f"--seeds 1 {CONTAINER} sh -c 'cat in/$SLURM_ARRAY_TASK_ID.txt; echo done'"
-    assert "its log says that it lacked in/1.txt" in " ".join(typed(f"run {line}", errors.UnsentFiles).err.split())
+    batch = finish(typed, line, errors.UnsentFiles)
+    assert "log says that it lacked in/1.txt" in " ".join(typed(f"result {batch}", errors.UnsentFiles).err.split())
     finish(typed, f"--skip-missing {line}")
 
 

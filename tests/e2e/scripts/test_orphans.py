@@ -10,8 +10,7 @@ from quorate.client.results.tree_entries import RUNNING_PROCESS
 
 pytestmark = pytest.mark.slow
 
-SERVER = "import socket; server = socket.create_server(('127.0.0.1', 0))\n"
-LOCAL_SERVER = "import socket; server = socket.socket(socket.AF_UNIX); server.bind('/tmp/.s'); server.listen()\n"
+SERVER = "import socket; server = socket.socket(socket.AF_UNIX); server.bind('/tmp/.s'); server.listen()\n"
 
 
 @pytest.mark.parametrize(
@@ -19,9 +18,9 @@ LOCAL_SERVER = "import socket; server = socket.socket(socket.AF_UNIX); server.bi
     [
         (["import time; time.sleep(60); open('late.txt', 'w')"], [RUNNING_PROCESS]),
         ([SERVER + "while True: pass"], [RUNNING_PROCESS]),
-        ([SERVER + "server.accept()", LOCAL_SERVER + "server.accept()"], []),
+        ([SERVER + "server.accept()"], []),
     ],
-    ids=["sleeper", "busy server", "idle servers"],
+    ids=["sleeper", "busy server", "idle server"],
 )
 def test_only_a_process_that_may_still_write_is_a_loss(sources, lost):
     starts = "".join(f"subprocess.Popen([sys.executable, '-c', {source!r}])\n" for source in sources)

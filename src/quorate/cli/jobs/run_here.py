@@ -195,7 +195,7 @@ def deliver_local_run(
     error = error_of(draft, parts, log, where.folder)
     text = log.decode(errors="replace")
     record = RunRecord(draft.origin, parts)
-    if lack := record.find_logged_lack(log):
+    if lack := record.find_logged_lack(log, is_stored=False):
         raise lack
     is_continued = live.fits(stdout_of(parts))
     if not is_continued:

@@ -173,7 +173,7 @@ def list_loss_notes(record: RunRecord, log: bytes) -> dict[str, str]:
 def require_state(chain: Chain, record: RunRecord, log: bytes, *, has_next: bool) -> None:
     """Raise an error if a segment has lacked a file, or if the next would, because the program would then begin again
     or go on with a part of its state. `read_record` gives the `record`."""
-    if lack := record.find_logged_lack(log):
+    if lack := record.find_logged_lack(log, is_stored=False):
         raise lack
     if record.accepts_lost_state():
         return

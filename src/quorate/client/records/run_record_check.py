@@ -339,9 +339,10 @@ class RunRecord:
         options = self._describe_sending(sources, "--send-needed")
         raise UnsentFiles(message, fix=f"start it again with {options}, or {self._describe_acceptance()}")
 
-    def find_logged_lack(self, log: bytes) -> UnsentFiles | None:
+    def find_logged_lack(self, log: bytes, *, is_stored: bool = True) -> UnsentFiles | None:
         """Return the error for a container that has succeeded, although its log says that it did not find a file
-        which is here. Only a script has a record of what it looked for."""
+        which is here. Only a script has a record of what it looked for. `quorate result` can accept only a result that
+        `is_stored`."""
         origin = self._origin
         if not (origin and origin.is_container and origin.folder) or origin.skips_missing:
             return None
@@ -351,7 +352,8 @@ class RunRecord:
         if not (sources := sorted({one.source for one in islice(found, FILES_MAX)})):
             return None
         options = self._describe_sending(sources, "--dir .")
-        fix = f"start it again with {options}, and --file for each other input; or {self._describe_acceptance()}"
+        acceptance = self._describe_acceptance() if is_stored else "add --skip-missing"
+        fix = f"start it again with {options}, and --file for each other input; or {acceptance}"
         return UnsentFiles(f"the program's log says that it lacked {some(sources)}, which was not sent", fix=fix)
 
     def _describe_sending(self, sources: Sequence[str], for_many: str) -> str:

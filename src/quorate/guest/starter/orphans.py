@@ -6,8 +6,7 @@ import time
 HELPERS = (b"resource_tracker", b"semaphore_tracker", b"popen_loky_posix")
 """Words in the commands of Python's helpers that wait at a pipe. Other helpers are servers."""
 SAMPLE_S, IDLE_TICKS_MAX = 1, 10
-_LISTENING = {"tcp": (3, "0A", 9), "tcp6": (3, "0A", 9), "unix": (3, "00010000", 6)}
-"""For the tables in /proc/net: the column with a socket's state, its value for a server, and that with the inode."""
+_LISTENING = "00010000"  # the flags of a server's socket in /proc/net/unix
 
 
 def is_any_working(processes: "set[str]") -> bool:
@@ -22,12 +21,9 @@ def is_any_working(processes: "set[str]") -> bool:
 
 
 def _list_listening_sockets() -> "set[str]":
-    found = set()
-    for table, (column, state, inode) in _LISTENING.items():
-        for fields in map(str.split, os.fsdecode(_read(f"self/net/{table}")).splitlines()):
-            if fields[inode:] and fields[column] == state:
-                found.add(f"socket:[{fields[inode]}]")
-    return found
+    """A job has only Unix sockets, with which the shim also imitates a loopback network."""
+    rows = map(str.split, os.fsdecode(_read("self/net/unix")).splitlines())
+    return {f"socket:[{fields[6]}]" for fields in rows if fields[6:] and fields[3] == _LISTENING}
 
 
 def _list_open_files(process: str) -> "list[str]":
