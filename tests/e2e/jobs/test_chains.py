@@ -195,7 +195,7 @@ def test_a_script_stops_at_a_checkpoint_in_tmp_but_not_at_one_that_its_last_segm
 
 def test_a_chain_stops_if_a_segment_looks_for_a_file_that_no_vote_has_passed_on(typed):
     write({"sum.py": COUNT.replace("sys.exit(", "open('sums.txt', 'a').write('1')\nsys.exit(").replace("== 2", "== 9")})
-    line = f"--checkpoint-exit-code 85 --runtime native --here --vote-on step.txt --out out --file last.txt sum.py last.txt"
+    line = "--checkpoint-exit-code 85 --runtime native --here --vote-on step.txt --file last.txt sum.py last.txt"
     assert "looked for sums.txt, which an earlier" in " ".join(typed(f"run {line}", errors.JobFailed).err.split())
     typed(f"run --allow lost-files {line}")
 
