@@ -32,7 +32,8 @@ from quorate.client.records.network_attempts import describe_attempts, list_atte
 from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import FileContent, LargeContent, list_contents
 from quorate.client.results.result_files import MayReplace, OwnRules
-from quorate.client.results.run_entries import list_lost
+from quorate.client.results.run_entries import list_entries, list_lost
+from quorate.client.results.tree_entries import Folder, hash_entry
 from quorate.environments.conda.r_description import OPTIONAL_MARK
 from quorate.environments.conda.system_packages import COMPILER_PROGRAMS, PACKAGE_OF_PROGRAM
 from quorate.environments.projects.known_packages import LESS_USED, PACKAGE_OF
@@ -45,6 +46,7 @@ from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import JobFolders, name_of
 from quorate.files.operating_system import IS_WINDOWS, is_remote_path, normal_path, relative_path, with_slashes
 from quorate.files.recorded_texts import list_recorded_texts
+from quorate.files.undo import hash_place
 from quorate.files.user_notes import ReaderNote, note_unsent_variables
 from quorate.model.demands import (
     C_LOCALE,
@@ -66,6 +68,11 @@ TEXTS_MAX = 40_000
 """The maximum number of entries that are read from a record. A job records at most 5,000 of each kind."""
 LOG_END_CHARACTERS = 2000
 _CANNOT_OPEN = re.compile("cannot open|No such file|does not exist")
+_NO_SUCH_FILE = re.compile(
+    r"""([^\s'"`:]{1,300})['"]?(?:: | \()No such file|No such file or directory: ['"]([^'"\n]+)"""
+)
+"""Matches the name in the message of a shell, a Unix tool, R, Java or Python."""
+LOGGED_FILES_MAX = 200
 _DATABASE = b"SQLite format 3\0"  # the first bytes of an SQLite file
 _ALWAYS_SOUGHT = re.compile(r"(^|/)(__pycache__/|(matplotlibrc|matplotlib-config|\.Rprofile|\.Renviron[^/]*)$)")
 """Matches the files that Python, matplotlib and R look for on their own."""
@@ -333,12 +340,31 @@ class RunRecord:
         if unsent[0].is_module:
             raise missed_modules_error(self._origin.script, [each.source for each in unsent])
         sources = [each.source for each in unsent]
-        folder = self._folder
         message = f"{self._origin.script} looked for {some(sources)}, which the job did not have"
-        kinds = ("--dir" if os.path.isdir(os.path.join(folder, source)) else "--file" for source in sources)
-        options = shlex.join(word for pair in zip(kinds, sources[:OPTIONS_MAX], strict=False) for word in pair)
-        options = "--send-needed" if sources[OPTIONS_MAX:] else printable(options)
+        options = self._describe_sending(sources, "--send-needed")
         raise UnsentFiles(message, fix=f"start it again with {options}, or {self._describe_acceptance()}")
+
+    def find_logged_lack(self, log: bytes, *, is_stored: bool = True) -> UnsentFiles | None:
+        """Return the error for a container that has succeeded, although its log says that it did not find a file
+        which is here. Only a script has a record of what it looked for. `quorate result` can accept only a result that
+        `is_stored`."""
+        origin = self._origin
+        if not (origin and origin.is_container and origin.folder) or origin.skips_missing:
+            return None
+        if not all(part.ok for part in self._parts):
+            return None
+        found = self._found_here(origin, [(name, "globbed") for name in _list_logged_names(log)])
+        if not (sources := sorted({one.source for one in islice(found, FILES_MAX)})):
+            return None
+        options = self._describe_sending(sources, "--dir .")
+        acceptance = self._describe_acceptance() if is_stored else "add --skip-missing"
+        fix = f"start it again with {options}, and --file for each other input; or {acceptance}"
+        return UnsentFiles(f"the program's log says that it lacked {some(sources)}, which was not sent", fix=fix)
+
+    def _describe_sending(self, sources: Sequence[str], for_many: str) -> str:
+        kinds = ("--dir" if os.path.isdir(os.path.join(self._folder, source)) else "--file" for source in sources)
+        options = shlex.join(word for pair in zip(kinds, sources[:OPTIONS_MAX], strict=False) for word in pair)
+        return for_many if sources[OPTIONS_MAX:] else printable(options)
 
     def _describe_acceptance(self, word: str = "") -> str:
         """Return how to accept a run with the loss that --allow calls `word`, or else with missing files. `result`
@@ -554,6 +580,15 @@ class RunRecord:
         """Return what the runs have left and their results cannot contain, unless the user has accepted that."""
         return [] if self._allows(LOST_FILES) else [name for part in self._parts for name in list_lost(part)]
 
+    def accepts_lost_state(self) -> bool:
+        """Return whether a chain may lose a part of its state, as one may that 0.8.0 or an earlier release began."""
+        return self._origin is None or self._origin.allowed is None or self._allows(LOST_FILES)
+
+    def list_sought(self, paths: Iterable[str], log: bytes) -> list[str]:
+        """Return the names of those of the job's `paths` that the run looked for in vain."""
+        sought = {*map(_relative, self._of("missing")), *map(posixpath.normpath, _list_logged_names(log))}
+        return sorted(sought.intersection(map(name_of, paths)))
+
     def is_executed_notebook(self, path: str) -> bool:
         """Return whether this result file is the notebook that ran, which Jupyter saves under another name too."""
         return self._origin is not None and path == self._origin.script and path.lower().endswith(".ipynb")
@@ -598,7 +633,30 @@ class RunRecord:
                     continue  # The job has imported that directory as a namespace package, which is as good.
                 if is_missed and self._is_needed(kind, Path(root), normal_path(inner)):
                     source = normal_path(os.path.join(root, inner))
-                    yield Unsent(path, _shown(source, self._folder), kind == "folders" and os.path.isdir(source))
+                    if not self._is_own_result(Path(source), origin):
+                        yield Unsent(path, _shown(source, self._folder), kind == "folders" and os.path.isdir(source))
+
+    def _is_own_result(self, place: Path, origin: Origin) -> bool:
+        """Return whether `place` has only what this very result has saved, under whatever name. Its date alone cannot
+        tell, because the user may have edited an unsent input after the job began."""
+        try:
+            if max(place.lstat().st_mtime_ns, place.lstat().st_ctime_ns) <= origin.read_ns:
+                return False
+            if place.is_symlink() or not place.is_dir():
+                return hash_place(place) in self._result_marks
+            inner = list(place.iterdir())
+        except OSError:
+            return False
+        return all(self._is_own_result(one, origin) for one in inner) if inner else place.name in self._result_marks
+
+    @cached_property
+    def _result_marks(self) -> set[bytes | str]:
+        """The digests of the result's files and links, and the names of its empty directories."""
+        entries = [entry for part in self._parts for entry in list_entries(part).items()]
+        unchecked = [part.unchecked for part in self._parts if part.unchecked]
+        marks: set[bytes | str] = {posixpath.basename(path) for path, one in entries if isinstance(one, Folder)}
+        marks.update(hash_entry(one) for _, one in entries)
+        return marks | {hash_entry(one) for rest in unchecked for one in (rest.output, rest.log, *rest.files.values())}
 
     def _is_needed(self, kind: str, root: Path, inner: str) -> bool:
         """Return whether the run needs a path that a record entry of this `kind` matched. Kind `files` is from make."""
@@ -618,6 +676,14 @@ def list_compiler_warnings(recorded: Callable[[str], list[str]]) -> Iterator[str
         yield f"{some(names)} was linked with -static, so it sees the real clock, random numbers and processor"
     if names := recorded("approximate_programs"):
         yield f"{some(names)} has approximate instructions, as -Ofast writes them, which differ between processors"
+
+
+def _list_logged_names(log: bytes) -> set[str]:
+    """Return the relative paths and patterns of which a log says that there is no such file."""
+    lines = islice((line for line in log.splitlines() if b"No such file" in line), LOGGED_FILES_MAX)
+    matches = (_NO_SUCH_FILE.search(os.fsdecode(line[:LOG_END_CHARACTERS])) for line in lines)
+    names = {(match[1] or match[2]).removeprefix("/work/") for match in matches if match}
+    return {name for name in names if not re.search(r"^/|\*\*|\0", name) and not is_remote_path(name)}
 
 
 def _roots(origin: Origin, folder: str, recorded: str) -> Iterator[tuple[str, str, str]]:

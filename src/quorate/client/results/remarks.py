@@ -16,7 +16,7 @@ from quorate.model.runs.output import STRAY_REMARK
 
 TEXT_LENGTH_MAX = 1_000
 ERROR_LINE_LENGTH_MAX = 200
-RemarkKind = Literal["left_out", "stray", "figure", "animation", "timing", "missing"]
+RemarkKind = Literal["left_out", "stray", "figure", "animation", "timing"]
 
 _AFTER_ERROR = re.compile(
     r"\W*$|quorate: |Execution halted$|Calls: |make(\[\d+\])?: \*\*\* \[|note: run with `RUST_BACKTRACE"
@@ -69,6 +69,15 @@ def find_remarks(log: bytes) -> list[Remark]:
     return remarks
 
 
+def is_loss(remark: Remark) -> bool:
+    """Return whether the remark names something besides the settings and logs that programs keep for themselves."""
+    if remark.kind != "stray":
+        return remark.kind == "left_out"
+    from quorate.execute.sandbox.stray_files import list_stray_results  # slow import
+
+    return bool(list_stray_results({tuple(path.split("/")) for path in re.findall("'/([^']+)'", remark.text)}))
+
+
 def split_off_remarks(log: bytes) -> tuple[bytes, list[Remark]]:
     """Return the log without its remarks, and those remarks, for a command that prints the logs of many runs."""
     remarks = find_remarks(log)
@@ -82,15 +91,6 @@ def find_last_error_line(log: bytes) -> str:
     lines = split_off_remarks(log)[0][-TEXT_LENGTH_MAX * 10 :].decode(errors="replace").splitlines()
     own = (line for line in map(str.strip, reversed(lines)) if not _AFTER_ERROR.match(line))
     return printable(next(own, "")[:ERROR_LINE_LENGTH_MAX])
-
-
-def find_missing_file(log: bytes) -> list[Remark]:
-    """Return a remark if a successful run has logged that a file was missing, after which a shell goes on."""
-    found = re.search(rb"(?m)^.{0,200}No such file or directory.{0,100}", log)
-    if not found:
-        return []
-    text = f"the run has succeeded, but its log says: {printable(found[0].decode(errors='replace'))}"
-    return [Remark("missing", text, "if it needs that file, send it with --file or --dir")]
 
 
 def list_cures(log: bytes) -> list[str]:
