@@ -265,7 +265,7 @@ class JobOptions(TableOptions):
     send_needed: Annotated[bool, Parameter(group=WHAT), replace(FOR_SCRIPTS, excludes=("skip_missing",))] = False
     """Send the files in the current directory that the script needs, without asking."""
     skip_missing: Annotated[bool, Parameter(group=WHAT), FOR_SCRIPTS] = False
-    """Run the script even if it looks for files that you did not send."""
+    """Run the script or container even if it looks for files that you did not send."""
     fetch: Annotated[bool, Parameter(group=WHAT), FOR_FETCHING] = False
     """Download on this machine, without credentials, what the script tries to download, and run it again with the
     responses."""
