@@ -32,7 +32,7 @@ from quorate.client.local.places import Place
 from quorate.errors import DiskFull, QuorateError
 from quorate.execute.slurm import commands
 from quorate.execute.slurm.cluster import Cluster
-from quorate.execute.trees.result_trees import ResultTree
+from quorate.execute.trees.result_trees import ResultTree, select_links_to
 from quorate.files.project_files import LOCK_FILE
 from quorate.model.runs.workspace import path_problem
 
@@ -73,9 +73,11 @@ def _describe_tree(saved: Sequence[Path], top: Path) -> ResultTree:
     """Return what the run has saved below `top` besides files."""
     places = {os.path.relpath(place, top.resolve()): place for place in saved}
     places = {path: places[path] for path in sorted(places) if not path_problem(path)}
+    links = {path: os.readlink(place) for path, place in places.items() if place.is_symlink()}
     return ResultTree(
         folders=tuple(path for path, place in places.items() if place.is_dir() and not place.is_symlink()),
-        links={path: os.readlink(place) for path, place in places.items() if place.is_symlink()},
+        links=links,
+        links_to_inputs=tuple(sorted(links.keys() - select_links_to(links, places))),
         deleted=tuple(path for path, place in places.items() if not os.path.lexists(place)),
     )
 
@@ -90,6 +92,10 @@ def _rerun(order: Order, tree: Path, output: OutputOptions) -> int:
     place = _choose_place(order, tree.parent, needs_walls="weak-sandbox" not in options.allow)
     keep_signature = (tree / messages.SIGNATURE).write_bytes
     code = rerun_and_print(Path(order.words[0]), options, inputs, output, keep_signature, place)
+    if options.out:
+        out = (tree / messages.OUT).resolve()
+        saved = [one for one in out.rglob("*") if one.is_symlink() or not (one.is_dir() and os.listdir(one))]
+        (tree / messages.TREE).write_bytes(_describe_tree(saved, out).encode_entry())
     agent.HostedRun(tree.parent.name).record_results(())
     return code
 

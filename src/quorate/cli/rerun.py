@@ -22,6 +22,7 @@ from quorate.cli.options.help_pages import JOB_END_ERRORS, PAYMENT_ERRORS, SYSTE
 from quorate.cli.terminal import foreground, render
 from quorate.cli.terminal.publishing_notes import print_progress
 from quorate.client.local.places import HERE, Place
+from quorate.client.results.result_files import describe_dangling
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
 from quorate.model.serialization.codec import encode
@@ -146,7 +147,14 @@ def rerun_and_print(
             _say(name, text)
         if result.saved:
             render.note_field("saved", "; ".join(files_parts(result.saved)))
-    return 0 if result.same else exit_code(errors.RerunDiffers(""))
+    if not result.same:
+        return exit_code(errors.RerunDiffers(""))
+    is_hosted = keep_signature is not None  # the user's machine checks the links when it saves them
+    if is_hosted or not (dangling := describe_dangling(result.saved)):
+        return 0
+    if output.json:
+        return exit_code(dangling)
+    raise dangling
 
 
 def _list_given(*groups: RerunOptions | InputOptions) -> list[str]:

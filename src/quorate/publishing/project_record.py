@@ -210,7 +210,10 @@ class ProjectRecord:
             self.save()
 
     def stamp_own_file(self, name: str) -> None:
-        self.state.files[name].stamp = _read_stamp(name)
+        own = self.state.files[name]
+        own.stamp = _read_stamp(name)
+        if os.path.islink(name):  # in another directory, a link to an input gets another target
+            own.digests[-1] = hash_own_link(os.readlink(name))
 
     def is_own_file(self, name: str) -> bool:
         """Return whether the file exists with a content that a run has written."""

@@ -121,6 +121,29 @@ def test_a_result_keeps_an_edited_file_and_can_be_saved_elsewhere(author):
     assert [Path(name).read_text() for name in ("r.txt", "r.1.txt", "../copy/r.txt")] == ["edited", "result", "result"]
 
 
+@pytest.mark.parametrize("author", [True], ids=["asked"], indirect=True)
+def test_an_input_is_changed_once_and_only_with_its_bundle(author):
+    write({"a.sh": "sed -i 1arow log.csv", "log.csv": "head\n"})
+    Path("log.csv").chmod(0o604)
+    author.refuse("--on lab a.sh", "--disclose log.csv")
+    author.publish("--on lab --disclose log.csv a.sh")
+    assert (read_bundle()["in/log.csv"], Path("log.csv").read_text()) == (b"head\n", "head\nrow\n")
+    assert os.stat("log.csv").st_mode & 0o777 == 0o604
+    author.run("undo")
+    assert Path("log.csv").read_text() == "head\n"
+
+
+def test_links_and_empty_directories_come_back_into_another_directory(author):
+    write({"a.sh": "mkdir plots; cat in.txt > v1.txt; ln -s v1.txt latest; ln -s in.txt given", "in.txt": "1"})
+    author.publish("--on lab a.sh")
+    author.run("result --out ../copy")
+    assert [*map(os.readlink, ("given", "../copy/given", "../copy/latest"))] == ["in.txt", "../work/in.txt", "v1.txt"]
+    assert "put that input at" in " ".join(author.ask_reader("rerun", "--on lab --out again").err.split())
+    assert (os.listdir("../elsewhere/again/plots"), Path("../elsewhere/again/latest").read_text()) == ([], "1")
+    write({"../elsewhere/again/in.txt": "1"})
+    author.require_same_rerun("--on lab --out again")
+
+
 @pytest.mark.parametrize("path", ["project/../x", "project/.git/hooks/x", "/x", "made/../x", "out/x"])
 def test_a_host_cannot_write_outside_the_project(author, monkeypatch, path):
     monkeypatch.setattr(connection.Connection, "list_results", lambda _: {path: FileEntry("", 0, 0, 0, False)})

@@ -85,7 +85,7 @@ def test_a_hidden_file_passes_between_steps(author, place):
 def test_rows_that_other_arguments_have_appended_are_not_replaced(author):
     write({"a.py": 'import sys\nopen("log.txt", "a").write(sys.argv[1])'})
     author.run("run --save a.py one")
-    author.run("run --save a.py two")
+    assert "did not replace log.txt" in " ".join(author.attempt("run --save a.py two").err.split())
     assert (Path("log.txt").read_text(), Path("log.1.txt").read_text()) == ("one", "two")
 
 

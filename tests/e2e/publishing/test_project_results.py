@@ -11,11 +11,13 @@ from tests.support.programs.scripts import write
 
 import quorate
 from quorate.publishing import saved_permissions
+from quorate.publishing.private_data.disclosure import PublicFile
 
 pytestmark = pytest.mark.slow
 
 STUDY = "open('mean.txt', 'w').write('mean 10.0')\nopen('sum.txt', 'w').write('sum 0.3')"
 OWN = {"mean.txt": "mean 4.125", "sum.txt": "sum 0.30000000000000004"}
+IS_FOUND_DATA = PublicFile.is_found_data
 TOLD = "your mean.txt differs from the result: 1 number differs, by at most 5.88"
 
 
@@ -32,32 +34,55 @@ def read_mode(name):
     return os.stat(name).st_mode & 0o777
 
 
-def test_a_real_difference_is_told_for_as_long_as_the_authors_file_lies_there(author):
+def test_a_real_difference_is_told_and_the_authors_file_goes_to_undo(author):
     write({"study.py": STUDY, **OWN})
     first = author.run("run --save study.py")
     assert TOLD in read_field(first, "note")
     assert "kept your sum.txt, the same but for metadata or last digits" in read_field(first, "done")
-    assert (Path("mean.1.txt").exists(), Path("sum.1.txt").exists()) == (True, False)
+    assert {path.name: path.read_text() for path in Path().glob("*.txt")} == OWN | {"mean.txt": "mean 10.0"}
+    assert "differs" not in author.run().err
+    author.run("undo")
+    assert {name: Path(name).read_text() for name in OWN} == OWN
 
     published = author.run(f"publish {BUNDLE}")
     assert (list_skipped(published), published.err.count(TOLD)) == (["study.py"], 1)
     assert published.err.index(TOLD) < published.err.index("signed ")
     assert not any(b"5.88" in content or b"4.125" in content for content in read_bundle().values())
     assert quorate.verify_bundle(BUNDLE).warnings[0].endswith("differ from the results mean.txt")
-    answer = json.loads(author.run(f"publish {BUNDLE} --json").out)
-    assert [*answer["bundle"]["differences"]] == ["mean.txt"]
-    assert [(one["how"], "difference" in one) for one in answer["files"]] == [("beside", True), ("equivalent", False)]
+    author.run("undo")
     made = quorate.make_bundle("study.py", "../other.zip")
     assert ([*made.differences], sum(TOLD in note for note in made.notes)) == (["mean.txt"], 1)
-
-    assert {name: Path(name).read_text() for name in OWN} == OWN
+    answer = json.loads(author.run(f"publish {BUNDLE} --json").out)
+    assert [*answer["bundle"]["differences"]] == ["mean.txt"]
+    assert [(one["how"], "difference" in one) for one in answer["files"]] == [("replaced", True), ("equivalent", False)]
 
     # A file that has agreed with the result is an old result, as one with the same bytes is.
     write({"study.py": STUDY.replace("0.3", "0.4")})
-    assert "replaced sum.txt; kept your mean.txt" in read_field(author.run(), "done")
-    replaced = json.loads(author.run(f"publish {BUNDLE} --out . --json").out)
-    assert [*replaced["bundle"]["differences"]] == ["mean.txt"]
-    assert "differs" not in author.run().err
+    assert "replaced sum.txt" in read_field(author.run(), "done")
+
+
+def test_each_run_changes_an_input_once_and_keeps_its_mode(author):
+    write({"a.sh": "echo row >> log.csv", "log.csv": "head\n"})
+    Path("log.csv").chmod(0o604)
+    author.run("run --save a.sh")
+    author.run()
+    assert (Path("log.csv").read_text(), read_mode("log.csv")) == ("head\nrow\nrow\n", 0o604)
+    assert [path.name for path in Path().glob("*.csv")] == ["log.csv"]
+    author.run("undo")
+    assert Path("log.csv").read_text() == "head\nrow\n"
+
+
+@pytest.mark.parametrize("size_bytes", [4, 2**21], ids=["copied", "mounted"])
+def test_a_bundle_has_the_input_as_it_was_read_and_a_refusal_changes_none(author, monkeypatch, size_bytes):
+    monkeypatch.setattr(PublicFile, "is_found_data", IS_FOUND_DATA)
+    rows = "a" * size_bytes
+    write({"a.sh": "sed s/^/b/ data.csv > new && mv new data.csv; echo 1 > n.txt", "data.csv": rows})
+    assert "data.csv stays unchanged" in author.refuse("a.sh", "--disclose data.csv").err
+    assert (Path("data.csv").read_text() == rows, Path("n.txt").read_text()) == (True, "1\n")
+    author.publish("--disclose data.csv a.sh")
+    found = [Path("data.csv").read_bytes(), read_bundle()["out/data.csv"], b"b" + read_bundle()["in/data.csv"]]
+    assert {*found} == {f"b{rows}".encode()}
+    author.require_same_rerun()
 
 
 def test_the_first_run_names_the_outputs_whose_last_digits_it_could_not_compare(author):

@@ -137,16 +137,15 @@ def test_a_damaged_record_costs_only_a_run(author, tmp_path):
     assert sorted(os.listdir()) == sorted([*STEPS, "nests", "quorate.lock", "quorate.toml", "scaled.txt", "total.txt"])
 
 
-def test_a_result_that_the_user_has_edited_is_never_replaced(author):
+def test_a_skipped_step_replaces_an_edited_result_which_undo_restores(author):
     write(PROJECT)
     author.run(SAVE)
+    result = Path("scaled.txt").read_text()
     write({"scaled.txt": "corrected by hand"})
-    for count in ("3", "5", "6"):
-        write({"nests/a.csv": count})
-        done = author.attempt("run")
-        assert (done.out.split()[-1], done.code > 0) == (count, True)
-        assert [Path(name).read_text() for name in ("total.txt", "scaled.txt")] == [count, "corrected by hand"]
-    assert [path.read_text() for path in Path().glob("scaled.*.txt")] == ["6"]
+    assert "your scaled.txt differs from the result" in author.run().err
+    assert Path("scaled.txt").read_text() == result
+    author.run("undo")
+    assert Path("scaled.txt").read_text() == "corrected by hand"
 
 
 PLACES = ("a.txt", "b.txt", "nests/a.csv", "nests/b.csv", "nests/c.txt", "nests/deep/d.csv")

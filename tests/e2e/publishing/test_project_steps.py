@@ -64,7 +64,7 @@ def test_the_next_step_and_a_reader_find_what_a_step_has_left(kind, author):
     write({"a.py": f"import os\n{first}", "b.py": f"import os\n{second}", "eggs.txt": "4", "raw/a.txt": "5"})
     author.publish("a.py --then b.py")
     assert read_bundle()["stdout"].decode() == f"{printed}\n"
-    if "remove('raw" in first or "rename" in first:
+    if "remove('raw" in first or "rename" in first or "'eggs.txt', 'a'" in first:
         author.run("undo")
     assert (Path("eggs.txt").read_text(), Path("raw/a.txt").read_text()) == ("4", "5")
     author.require_same_rerun()

@@ -83,15 +83,14 @@ def test_generated_code_and_hidden_files_are_saved_and_replaced(author):
         assert [Path(name).read_text() for name in ("tables.py", ".state")] == [f"{text}\n"] * 2
 
 
-def test_a_result_beside_an_edited_one_fails_the_command(author):
-    write({"a.sh": "echo 1 > table.txt"})
-    author.run("run --save a.sh")
-    write({"table.txt": "edited"})
-    failed = author.attempt("run")
-    assert (failed.code > 0, "did not replace table.txt" in " ".join(failed.err.split())) == (True, True), failed
-    assert (Path("table.txt").read_text(), Path("table.1.txt").read_text()) == ("edited", "1\n")
-    os.replace("table.1.txt", "table.txt")
-    author.run()
+def test_a_link_to_an_input_leads_to_it_from_another_directory(author):
+    write({"a.sh": "cat in.txt; ln -s in.txt given", "in.txt": "1\n"})
+    author.publish("--out results a.sh")
+    assert os.readlink("results/given") == "../in.txt"
+    assert list_skipped(author.publish("--out results a.sh")) == ["a.sh"]
+    assert "put that input at again/in.txt" in " ".join(author.ask_reader("rerun", "--out again").err.split())
+    write({"../elsewhere/again/in.txt": "1\n"})
+    author.require_same_rerun("--out again")
 
 
 def test_a_bundle_in_webassembly_has_the_tree_of_its_result(author):

@@ -12,6 +12,7 @@ import os
 import shutil
 import tempfile
 from collections.abc import Mapping
+from functools import partial
 from itertools import count
 from pathlib import Path
 from typing import Any
@@ -26,10 +27,12 @@ from quorate.cli.terminal.publishing_notes import print_progress
 from quorate.client.results.array_elements import Element
 from quorate.client.results.result_files import MayReplace, OwnRules, describe_unreplaced, require_folders, save_files
 from quorate.client.results.run_entries import list_entries
+from quorate.client.results.tree_entries import Link
 from quorate.client.results.tree_writing import set_executable
 from quorate.files.file_formatting import some
 from quorate.files.private import make_private_folder
 from quorate.files.replacement import open_replacement
+from quorate.files.undo import keep_file, plan_backups
 from quorate.files.user_cache import cache_folder
 from quorate.model.runs.workspace import path_problem
 from quorate.publishing.private_data.decisions import Consent, read_decisions
@@ -64,7 +67,11 @@ def collect(connection: Connection, ticket: Ticket, code: int, out: Path | None,
         connection.fetch(needed, folder := Path(name))
         if messages.OWN_FILES in needed:  # first, or an interruption could leave results that look like inputs
             record.import_own_files((folder / messages.OWN_FILES).read_bytes())
-        unsaved = _save({path: one for path, one in targets.items() if path in needed}, folder, results, ticket, record)
+        fetched = {path: one for path, one in targets.items() if path in needed}
+        # The user may still refuse the bundle and repeat the command, which must not change an input a second time.
+        waiting = {path: one for path, one in fetched.items() if ticket.owes_bundle and _is_users_file(one, record)}
+        save = partial(_save, folder=folder, results=results, ticket=ticket, record=record)
+        unsaved = save({path: one for path, one in fetched.items() if path not in waiting}, ticket.is_collected)
         for path in targets.keys() - needed.keys():
             set_executable(targets[path], results[path].is_executable)
         if messages.TREE in needed:
@@ -74,6 +81,7 @@ def collect(connection: Connection, ticket: Ticket, code: int, out: Path | None,
         if ticket.report:
             _save_report(folder / messages.REPORT, ticket, out, is_json=is_json)
         facts = _adopt_evidence(folder, ticket, code, is_json=is_json)
+        unsaved = save(waiting, is_repeated=False) or unsaved
     if unsaved and not code:
         raise unsaved
     return facts
@@ -139,19 +147,31 @@ def _find_target(path: str, ticket: Ticket, out: Path | None) -> Path:
     return root / inner
 
 
+def _is_users_file(place: Path, record: ProjectRecord) -> bool:
+    return place.is_file() and not record.is_own_file(os.path.relpath(place))
+
+
 def _save(
-    targets: Mapping[str, Path], folder: Path, results: Mapping[str, FileEntry], ticket: Ticket, record: ProjectRecord
+    targets: Mapping[str, Path],
+    is_repeated: bool,
+    folder: Path,
+    results: Mapping[str, FileEntry],
+    ticket: Ticket,
+    record: ProjectRecord,
 ) -> errors.InvalidField | None:
     """Save the fetched results. If a local file changed after it was sent, save its result under a numbered name, and
-    return the error for that."""
+    return the error for that. A replaced file that was no result is kept for `quorate undo`."""
     present = messages.describe_files({path: one for path, one in targets.items() if one.is_file()}, ticket.sent)
     replaceable = present.keys() - messages.list_changed(present, ticket.sent).keys()
-    if ticket.is_collected:  # the files may be a later run's results, even if their bytes are unchanged
+    if is_repeated:  # the files may be a later run's results, even if their bytes are unchanged
         replaceable = set()
     elif OUT in ticket.places:  # `rerun --out` replaces files
         replaceable = set(present)
     taken = set(targets.values())
     shared = record.state.files.keys() - find_private_results(record)
+    users = (path for path in sorted(replaceable) if _is_users_file(targets[path], record))
+    successors = {targets[path]: bytes.fromhex(results[path].sha256) for path in users}
+    backups = plan_backups(successors, needed=())
     renamed = []
     for path, target in targets.items():
         place = target
@@ -166,9 +186,16 @@ def _save(
         mode = 0o666 if is_shared else 0o600
         with (folder / path).open("rb") as source, open_replacement(place, mode=mode, sync=None) as file:
             shutil.copyfileobj(source, file)
+            if place in successors:
+                os.chmod(file.name, place.stat().st_mode & 0o666)
+            if place in backups:
+                file.close()  # if the disk is full, this fails while the old file still has its name
+                keep_file(place, backups[place])
         (folder / path).unlink()
         set_executable(place, results[path].is_executable)
         os.utime(place, ns=(results[path].modified_ns,) * 2)
+    if backups:
+        render.note_field("saved", f"quorate undo restores the old {some([*map(os.path.relpath, backups)])}")
     message = f"you have changed files since the run began, so their results are {some(renamed)}"
     fix = "compare them, and give the right ones those names"
     return errors.InvalidField(message, field="out", fix=fix) if renamed else None
@@ -176,16 +203,21 @@ def _save(
 
 def _save_tree(record: bytes, ticket: Ticket, out: Path | None) -> errors.InvalidField | None:
     """Make the run's links and empty directories, and delete what it has deleted. Return the error for any other."""
-    top = Path(ticket.places[PROJECT])
+    is_rerun = PROJECT not in ticket.places
+    top = Path(ticket.places[OUT if is_rerun else PROJECT])
     entries = list_entries(Element(0, "success", 0, b"", {}, record), with_deleted=not (out or ticket.is_collected))
 
     def right(path: str, place: Path) -> MayReplace:
-        if place.is_symlink() or not place.is_file():
+        if is_rerun or place.is_symlink() or not place.is_file():
             return "yes"
         present = messages.describe_files({f"{PROJECT}/{path}": place}, ticket.sent)
         return "no" if messages.list_changed(present, ticket.sent) else "yes"
 
-    rules = OwnRules(is_local=True, is_sent=lambda path: f"{PROJECT}/{path}" in ticket.sent)
+    names = (one.input_name for one in entries.values() if isinstance(one, Link) and one.input_name)
+    inputs = {name: str(top / name) for name in names}
+    rules = OwnRules(is_local=True, is_sent=lambda path: f"{PROJECT}/{path}" in ticket.sent, renamed_inputs=inputs)
+    if is_rerun:  # the bundle may be a stranger's
+        rules = OwnRules()
     return (
         describe_unreplaced(
             save_files(entries, out or top, right, rules=rules), f"type quorate result {ticket.id} --out DIR"

@@ -20,7 +20,7 @@ PROJECT, GIVEN, MADE, OUT = "project", "given", "made", "out"
 BUNDLE, SIGNATURE, OWN_FILES = f"{MADE}/bundle.zip", f"{MADE}/signature", f"{MADE}/own-files"
 REPORT = f"{MADE}/report.html"
 TREE = f"{MADE}/tree"
-"""The record entry of a `ResultTree` with the links, empty directories and deletions in the project's copy."""
+"""The record entry of a `ResultTree` with the links, empty directories and deletions in `PROJECT` or `OUT`."""
 PIECE_BYTES = 2**21
 State: TypeAlias = Literal["absent", "running", "ended", "cancelled", "lost"]
 

@@ -82,7 +82,7 @@ class OwnRules(NamedTuple):
     """The rules for saving results of the user's own job or project. The defaults are the rules for a stranger's job.
 
     `is_own` returns whether the same program saved a file earlier; such a file is always replaced. The paths in
-    `equivalent` get no duplicate beside the user's file. If `is_private` returns false, a file's mode follows the
+    `equivalent` leave the user's file as it is. If `is_private` returns false, a file's mode follows the
     umask. `allow_link` gets a link to a directory, and raises a UserError if results must not be saved through it.
     `may_replace_here` returns whether a file that the plain program would replace is replaced without `out` too.
     With `is_local`, the user has run the program on this machine, so its code and hidden files are saved too. With
@@ -247,6 +247,9 @@ class SavePlanner:
             return SavedFile(path, place, "replaced")
         if self._names.is_spelled_otherwise(path):  # to the job that was another file, so even `out` keeps it
             return SavedFile(path, self._find_free_place(path), "beside", is_folded=True)
+        # A large file is saved anyway, because a later run can skip a project's step only if its large files exist.
+        if path in self._rules.equivalent and self._out is None and isinstance(entry, bytes):
+            return SavedFile(path, place, "equivalent")
         is_relinked = isinstance(entry, Link) and place.is_symlink()
         given = "no" if (place.is_dir() and not is_relinked) or isinstance(entry, Folder) else right(place)
         # For a file, the plain program would change the target of the user's link, which a result must not do.
@@ -257,13 +260,7 @@ class SavePlanner:
             if given == "unknown":
                 self.doubted_files.add(place)
             return SavedFile(path, place, "replaced")
-        free = self._find_free_place(path)
-        # Skip an equivalent file, unless a duplicate of it exists, which must be updated, or the file is large: a later
-        # run can skip a project's step only if the step's large files exist.
-        is_equivalent = path in self._rules.equivalent and self._out is None
-        if is_equivalent and not free.exists() and isinstance(self._files[path], bytes):
-            return SavedFile(path, place, "equivalent")
-        return SavedFile(path, free, "beside", is_protected=given == "no")
+        return SavedFile(path, self._find_free_place(path), "beside", is_protected=given == "no")
 
     def _plan_deletion(self, path: str, place: Path, right: Callable[[Path], MayReplace]) -> SavedFile | None:
         """A file stays if the user has changed it since, or if the job had another file under its name."""

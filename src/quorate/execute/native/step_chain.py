@@ -30,7 +30,7 @@ from quorate.execute.native.edition_starter import settings_of
 from quorate.execute.native.editions import SECOND_EDITION, require_edition
 from quorate.execute.native.step_trees import is_below_any, list_copies, move_tree
 from quorate.execute.trees.input_trees import arrange_inputs, find_tree
-from quorate.execute.trees.result_trees import LOST_MAX, ResultTree, read_result_tree
+from quorate.execute.trees.result_trees import LOST_MAX, ResultTree, read_result_tree, select_links_to
 from quorate.files.job_paths import JobFolders
 from quorate.files.recorded_texts import list_recorded_texts
 from quorate.guest.starter import RECORD
@@ -367,13 +367,15 @@ class StepChain:
         present = {*after.files, *after.links, *self._folders}
         filled = set[str]().union(*map(list_folders_above, present))
         given = {*before.files, *before.links, *before.folders}
+        deleted = (self._deleted & given) - present
         return ResultTree(
             executables=tuple(sorted(after.executables & self.outputs.keys())),
             plain=tuple(sorted((before.executables & self.outputs.keys()) - after.executables)),
             folders=tuple(sorted(self._folders.difference(filled, after.files, after.links))),
             links=links,
-            deleted=tuple(sorted((self._deleted & given) - present)),
+            deleted=tuple(sorted(deleted)),
             lost=self._lost,
+            links_to_inputs=select_links_to(links, given - deleted),
         )
 
     def _add_record(self, record: bytes, *, is_element: bool) -> None:

@@ -95,18 +95,22 @@ def describe_result_tree(
     unfit = set(filter(path_problem, folders))
     lost = sorted({*left.others, *unfit, *(targets.keys() - links.keys())})
     deleted = {path for path in left.missing if not _OF_QUORATE.match(path)}.difference(left.modes, targets, folders)
-    remaining = {*inputs, *given.folders} - deleted if links else ()
-    sent = {one for path in remaining for one in list_with_parents(name_of(path))}
     tree = ResultTree(
         executables=tuple(sorted(path for path, is_executable in left.modes.items() if is_executable)),
         plain=tuple(sorted({path for path in given.executables if left.modes.get(path) is False})),
         folders=tuple(sorted(folders - unfit)),
         links=links,
         deleted=tuple(sorted(deleted)),
-        links_to_inputs=tuple(path for path in links if find_destination(name_of(path), links[path]) in sent),
+        links_to_inputs=select_links_to(links, {*inputs, *given.folders} - deleted),
         lost=tuple(path.encode(errors="backslashreplace").decode()[:LOST_CHARACTERS_MAX] for path in lost[:LOST_MAX]),
     )
     return _keep_voted(tree, vote_on, inputs, left.modes) if vote_on else tree
+
+
+def select_links_to(links: Mapping[str, str], paths: Collection[str]) -> tuple[str, ...]:
+    """Return the links that lead to one of these paths, or to a directory above one."""
+    names = {one for path in paths for one in list_with_parents(name_of(path))} if links else set()
+    return tuple(path for path in links if find_destination(name_of(path), links[path]) in names)
 
 
 def list_left_out(given: InputTree, left: EntriesLeft, tree: ResultTree) -> list[str]:

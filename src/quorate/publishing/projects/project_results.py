@@ -13,7 +13,8 @@ from quorate.client.draft import Draft
 from quorate.client.local.local_run import RanHere
 from quorate.client.local.places import HERE, Place
 from quorate.client.records.run_record_check import RunRecord
-from quorate.client.results.result_files import OwnRules, SavedFile, save_files
+from quorate.client.results.large_files import list_contents
+from quorate.client.results.result_files import SavedFile, save_files
 from quorate.client.results.run_entries import list_entries
 from quorate.client.results.tree_entries import Entry, Folder, Link, hash_entry
 from quorate.crypto.digests import digest
@@ -21,11 +22,13 @@ from quorate.errors import Fix, InvalidField, Options, PolicyRefused
 from quorate.execute.engine import Task
 from quorate.execute.native.edition_starter import settings_of
 from quorate.execute.native.step_chain import list_recorded
+from quorate.execute.trees.result_trees import read_result_tree
 from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import name_of
-from quorate.files.project_files import LOCK_FILE
+from quorate.files.project_files import LOCK_FILE, SAVED_COMMAND_FILE
 from quorate.files.undo import move_outdated
 from quorate.files.user_notes import ImportantNote
+from quorate.model.runs.large_files import LocalFile
 from quorate.model.runs.step_array import ELEMENTS_FOLDER
 from quorate.publishing.making import LocalRunner
 from quorate.publishing.private_data.decisions import read_decisions
@@ -68,6 +71,25 @@ class ProjectRun(NamedTuple):
         return {os.path.relpath(self.view.sources[path]) for path in self.inputs if path in self.view.sources}
 
     @property
+    def notebooks(self) -> set[str]:
+        """The steps that are notebooks. Their executed versions are saved under other names, as Jupyter does."""
+        return {step.name for step in self.steps if step.name.lower().endswith(".ipynb")}
+
+    @property
+    def changed_inputs(self) -> frozenset[str]:
+        """The `inputs` that a step has rewritten or deleted."""
+        (result,) = self.ran.elements
+        files = self.view.tree.files
+        written = (path for path, content in list_contents(result.files).items() if content != files.get(path))
+        return self.inputs.intersection((*written, *read_result_tree(result.record).deleted)) - self.notebooks
+
+    @property
+    def overwrites_needed_files(self) -> bool:
+        """Whether saving the results would change an input, or a file that a further run would read from the disk."""
+        written = (self.view.tree.files.get(path) for path in self.ran.elements[0].files)
+        return bool(self.changed_inputs) or any(isinstance(old, LocalFile) for old in written)
+
+    @property
     def packages(self) -> Collection[str]:
         return (self.draft.origin.packages or ()) if self.draft.origin else ()
 
@@ -86,19 +108,28 @@ class ProjectRun(NamedTuple):
         return sorted({text for step in self.steps for text in list_recorded(step.result.done, kind)})
 
 
-def save_results(record: ProjectRecord, run: ProjectRun, runner: LocalRunner, checked: RunRecord) -> list[SavedFile]:
-    """Save the results. They replace the old results that the steps did not see, unless the user changed them.
+def save_results(
+    record: ProjectRecord, run: ProjectRun, runner: LocalRunner, checked: RunRecord, *, keeps_inputs: bool = False
+) -> list[SavedFile]:
+    """Save the results in place of the older files. Those that no run has saved are kept for `quorate undo`.
 
-    A result that belongs beside a file of the user is marked as a copy, so that it is no error. That is the case for an
-    input, for a result of the user's own run without Quorate, and for that of a failed step.
+    With `keeps_inputs`, the `changed_inputs` stay as they are, so that a repeated command changes them only once.
     """
-    saved = _ResultSaver(record, run, runner, checked).save()
+    is_here = (runner.out or Path()).resolve() == Path.cwd()
+    entries = list_entries(run.ran.elements[0], with_deleted=is_here)
+    if keeps_inputs and is_here and (kept := run.changed_inputs):
+        entries = {path: entry for path, entry in entries.items() if path not in kept}
+        message = f"{some(sorted(map(name_of, kept)))} stays unchanged, because no bundle was written"
+        runner.progress("note", printable(message))
+    saved = _ResultSaver(record, run, runner, checked, entries).save()
     _move_other_elements(record, run, saved, runner)
     return [*saved, *(SavedFile(name, Path(name), "lost") for name in checked.list_unaccepted_losses())]
 
 
 class _ResultSaver:
-    def __init__(self, record: ProjectRecord, run: ProjectRun, runner: LocalRunner, checked: RunRecord) -> None:
+    def __init__(
+        self, record: ProjectRecord, run: ProjectRun, runner: LocalRunner, checked: RunRecord, entries: dict[str, Entry]
+    ) -> None:
         assert run.draft.origin is not None
         self._record = record
         self._run = run
@@ -106,7 +137,7 @@ class _ResultSaver:
         self._checked = checked
         self._job = run.draft.origin.job
         (result,) = run.ran.elements
-        self._entries = entries = list_entries(result, with_deleted=(runner.out or Path()).resolve() == Path.cwd())
+        self._entries = entries
         self._paths = {name_of(path): path for path in entries} | {path.removeprefix("."): path for path in entries}
         self._writers = {path: step.name for step in run.steps for path in _list_written(step)}
         self._commands = {step.name: _digest_arguments(step) for step in run.steps}
@@ -128,15 +159,18 @@ class _ResultSaver:
         record, view = self._record, self._run.view
         paths = (path for path, source in view.sources.items() if os.path.relpath(source) == name_of(path))
         sent = {*map(name_of, (*paths, *view.tree.folders, *view.tree.links))}
-        rules = OwnRules(
+        usual = self._checked.choose_save_rules(is_local=not self._run.is_from_providers)
+        notebooks = {*map(name_of, self._run.notebooks)}
+        unseen = {*filter(self._may_lack_rows, self._paths), LOCK_FILE, SAVED_COMMAND_FILE}
+        kept = notebooks | unseen | self._failed
+        rules = usual._replace(
             is_own=self._is_own,
             equivalent=self._equivalent,
             is_private=lambda place: os.path.relpath(place) in self._private,
             allow_link=partial(require_link_permission, ask=self._runner.ask),
-            is_local=not self._run.is_from_providers,
+            may_replace_here=lambda name, place: name not in kept and usual.may_replace_here(name, place),
             is_sent=sent.__contains__,
         )
-        edited = {name for name in self._paths.keys() & record.state.files.keys() if not record.is_own_file(name)}
         right, is_expected = self._checked.right_to_replace, _expect_tracked_folders(self._checked)
         saved = save_files(self._entries, self._runner.out, right, is_expected, rules=rules, before=self._remember)
         for name in self._own:
@@ -146,35 +180,31 @@ class _ResultSaver:
         return [
             file._replace(
                 difference=self._compared.get(file.path, ""),
-                is_protected=file.is_protected or (file.how == "beside" and file.path in edited),
-                is_copy=not (file.path in edited or self._is_changed_meanwhile(file)),
+                is_protected=file.is_protected or (file.how == "beside" and file.path in unseen),
+                is_copy=file.path in notebooks,
             )
             for file in saved
         ]
 
-    def _is_changed_meanwhile(self, file: SavedFile) -> bool:
-        assert self._run.draft.origin is not None
-        place = (self._runner.out or Path()) / file.path
-        return (
-            file.how == "beside"
-            and os.path.lexists(place)
-            and place.lstat().st_ctime_ns > self._run.draft.origin.read_ns
-        )
-
     def _is_own(self, place: Path) -> bool:
-        """Return whether the file is an old result that may be replaced. A step must not replace its good results after
-        it has failed, nor a file to which a run with other arguments has appended rows."""
+        """Return whether the file is an old result that may be replaced. A failed step must not replace a good one."""
         name = os.path.relpath(place)
-        path = self._job.path_of(name)
-        record = self._record
-        if path in self._disposable:
+        if self._job.path_of(name) in self._disposable:
             return True
-        if not ((path in self._run.view.hidden or path in record.saved_paths) and record.is_own_file(name)):
-            return False
-        file = record.state.files[name]
-        has_same_arguments = file.arguments[:ARGUMENTS_BYTES] == self._commands.get(self._writers.get(path, file.step))
         is_kept = name in self._failed or name in self._equivalent
-        return not is_kept and (name not in self._sought or has_same_arguments)
+        return self._is_old_result(name) and not (is_kept or self._may_lack_rows(name))
+
+    def _is_old_result(self, name: str) -> bool:
+        path = self._job.path_of(name)
+        return (path in self._run.view.hidden or path in self._record.saved_paths) and self._record.is_own_file(name)
+
+    def _may_lack_rows(self, name: str) -> bool:
+        """Return whether a step has looked in vain for the result of other arguments, perhaps to append to it."""
+        if name not in self._sought or not self._is_old_result(name):
+            return False
+        file = self._record.state.files[name]
+        writer = self._writers.get(self._job.path_of(name), file.step)
+        return file.arguments[:ARGUMENTS_BYTES] != self._commands.get(writer)
 
     def _remember(self, planned: Sequence[SavedFile]) -> None:
         """Record the results before they are written, so that none is mistaken for a user's file after a crash."""
