@@ -90,7 +90,7 @@ def test_a_repeated_result_replaces_no_file(author):
         author.run("run --on lab a.py")
     assert Path("r.txt").read_text() == "second"
     write({"r.txt": "first"})
-    author.run("result")
+    assert author.attempt("result").code
     assert [Path(name).read_text() for name in ("r.txt", "r.1.txt")] == ["first", "second"]
 
 
@@ -113,8 +113,9 @@ def test_a_result_keeps_an_edited_file_and_can_be_saved_elsewhere(author):
     write({"r.txt": "edited", "a.py": ""})
     author.run("status --watch")
     assert not Path("r.1.txt").exists()
-    assert "the run began before you changed a.py" in author.run("result").err
-    author.run("result")
+    failed = author.attempt("result")
+    assert (failed.code > 0, "the run began before you changed a.py" in failed.err) == (True, True)
+    assert author.attempt("result").code
     assert not Path(BUNDLE).exists()
     assert not Path("r.2.txt").exists()
     author.run("result --out ../copy")
