@@ -57,7 +57,7 @@ def test_a_step_that_replaces_its_old_results_completes_twice(author, starts, lo
     assert starts == [True, True, False, False]  # the probes of the data and of its directory
     assert ("a second time" in said, "2 further starts that" in said) == (True, True)
     assert (set(read_bundle("in/")), read_bundle("out/")) == ({"a.py", "data/eggs.txt"}, dict.fromkeys(OLD, b"4"))
-    assert sorted(os.listdir("out")) == ["0.1.txt", "0.txt", "1.1.txt", "1.txt", "2.1.txt", "2.txt"]
+    assert {f"out/{name}": Path("out", name).read_text() for name in os.listdir("out")} == dict.fromkeys(OLD, "4")
     author.require_same_rerun()
 
 
@@ -75,7 +75,7 @@ def test_results_that_change_because_old_ones_exist_come_from_a_later_run_withou
     # The cause might have been the seed, so the check that differs runs with the common seed and with the step's own.
     assert (starts, read_bundle("out/")) == ([True] * 4 + [False] * 2, dict.fromkeys(OLD, b"4"))
     assert "start over without the old results out/0.txt" in read_field(done, "again")
-    assert ("could not be tested" in done.err, Path("out/2.1.txt").read_text()) == (False, "4")
+    assert ("could not be tested" in done.err, Path("out/2.txt").read_text()) == (False, "4")
     author.require_same_rerun()
 
 
