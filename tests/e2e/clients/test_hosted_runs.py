@@ -90,7 +90,7 @@ def test_a_repeated_result_replaces_no_file(author):
         author.run("run --on lab a.py")
     assert Path("r.txt").read_text() == "second"
     write({"r.txt": "first"})
-    author.run("result")
+    assert author.attempt("result").code
     assert [Path(name).read_text() for name in ("r.txt", "r.1.txt")] == ["first", "second"]
 
 
@@ -113,12 +113,36 @@ def test_a_result_keeps_an_edited_file_and_can_be_saved_elsewhere(author):
     write({"r.txt": "edited", "a.py": ""})
     author.run("status --watch")
     assert not Path("r.1.txt").exists()
-    assert "the run began before you changed a.py" in author.run("result").err
-    author.run("result")
+    failed = author.attempt("result")
+    assert (failed.code > 0, "the run began before you changed a.py" in failed.err) == (True, True)
+    assert author.attempt("result").code
     assert not Path(BUNDLE).exists()
     assert not Path("r.2.txt").exists()
     author.run("result --out ../copy")
     assert [Path(name).read_text() for name in ("r.txt", "r.1.txt", "../copy/r.txt")] == ["edited", "result", "result"]
+
+
+@pytest.mark.parametrize("author", [True], ids=["asked"], indirect=True)
+def test_an_input_is_changed_once_and_only_with_its_bundle(author):
+    write({"a.sh": "sed -i 1arow log.csv", "log.csv": "head\n"})
+    Path("log.csv").chmod(0o604)
+    author.refuse("--on lab a.sh", "--disclose log.csv")
+    author.publish("--on lab --disclose log.csv a.sh")
+    assert (read_bundle()["in/log.csv"], Path("log.csv").read_text()) == (b"head\n", "head\nrow\n")
+    assert os.stat("log.csv").st_mode & 0o777 == 0o604
+    author.run("undo")
+    assert Path("log.csv").read_text() == "head\n"
+
+
+def test_links_and_empty_directories_come_back_into_another_directory(author):
+    write({"a.sh": "mkdir plots; cat in.txt > v1.txt; ln -s v1.txt latest; ln -s in.txt given", "in.txt": "1"})
+    author.publish("--on lab a.sh")
+    author.run("result --out ../copy")
+    assert [*map(os.readlink, ("given", "../copy/given", "../copy/latest"))] == ["in.txt", "../work/in.txt", "v1.txt"]
+    assert "put that input at" in " ".join(author.ask_reader("rerun", "--on lab --out again").err.split())
+    assert (os.listdir("../elsewhere/again/plots"), Path("../elsewhere/again/latest").read_text()) == ([], "1")
+    write({"../elsewhere/again/in.txt": "1"})
+    author.require_same_rerun("--on lab --out again")
 
 
 @pytest.mark.parametrize("path", ["project/../x", "project/.git/hooks/x", "/x", "made/../x", "out/x"])
