@@ -56,8 +56,7 @@ def test_damaged_or_lost_compiled_files_change_nothing(compiled, author):
     (code,) = Path("compiled").rglob("*.nbc")
     code.write_bytes(b"damaged")
     write({"analysis.py": PROJECT["analysis.py"].replace("21", "22")})
-    done = author.attempt("run")  # The damaged file counts as edited, so the new one is saved beside it.
-    assert (done.out, "did not replace compiled/" in " ".join(done.err.split())) == ("44 1\n", True)
+    assert author.run().out == "44 1\n"
     shutil.rmtree("compiled")
     write({"analysis.py": PROJECT["analysis.py"].replace("21", "23")})
     assert author.run().out == "46 1\n"

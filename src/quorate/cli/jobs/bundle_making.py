@@ -179,7 +179,8 @@ def run_steps(
         def save(record: RunRecord, parts: Sequence[Element]) -> list[SavedFile]:
             saves.append(record)
             foreground.on_interruption("interrupted; the same command continues without repeating the finished steps")
-            saved = save_results(project.record, runs[-1], runner, record)
+            lacks_bundle = maker is not None and len(runs) == 1  # with changed inputs, publishing has come first
+            saved = save_results(project.record, runs[-1], runner, record, keeps_inputs=lacks_bundle)
             if hosted:
                 hosted.saved.extend(file.place for file in saved if file.how not in ("withheld", "equivalent", "lost"))
             return saved
@@ -193,7 +194,10 @@ def run_steps(
             return {} if hosted else {"bundle": announce_bundle(made, is_json=output.json)}
 
         shown = LocalRun(first.draft, first.ran, int(1000 * (time.monotonic() - began)))
-        return deliver_local_run(shown, where._replace(save=save), output, runner.live, publish if maker else None)
+        where = where._replace(save=save)
+        return deliver_local_run(
+            shown, where, output, runner.live, publish if maker else None, overwrites=first.overwrites_needed_files
+        )
 
 
 def _run_at_providers(project: Project, options: JobOptions, where: Destination, output: OutputOptions) -> int:

@@ -184,10 +184,13 @@ def deliver_local_run(
     output: OutputOptions,
     live: OutputStreamer,
     make_bundle: Callable[[], dict[str, Any]] | None = None,
+    *,
+    overwrites: bool = False,
 ) -> int:
     """Print and save the result of a run that had all its files, and return the exit code of the command.
 
-    `make_bundle` is called if the run has succeeded, and returns extra fields for --json.
+    `make_bundle` is called if the run has succeeded, and returns extra fields for --json. That happens first if the
+    result `overwrites` a file that the bundle needs.
     """
     draft, (parts, logs, fuel), elapsed_ms = run
     where = where._replace(is_local=True)
@@ -215,7 +218,7 @@ def deliver_local_run(
         error = trap or error
     notes = record.notes()  # before saving, or saved files would be reported as missing inputs
     publish: Callable[[], dict[str, Any]] = make_bundle if make_bundle and not error else dict
-    may_overwrite = draft.local_files and (where.folder is not None or where.save is None)
+    may_overwrite = overwrites or (draft.local_files and (where.folder is not None or where.save is None))
     if make_bundle and not error and (may_overwrite or read_result_tree(parts[0].record).deleted):
         # Publish before saving: a result may overwrite or delete an input, and the bundle needs its original content.
         publish = _publish_early(publish)
