@@ -38,6 +38,7 @@ with gzip.open("draw.gz", "wt") as file:
 STUDY_WARNINGS = (
     "warning  the script drew random numbers without a seed, so a run without Quorate draws others\n"
     "warning  the job lists directories by name, and the author's disk in an order of its own\n"
+    "warning  times and durations are those that the author's run has read; a rerun repeats them, unchecked\n"
 )
 LARGE_STUDY = """\
 text = open("tables/a.csv", "rb").read()

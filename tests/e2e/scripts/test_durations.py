@@ -95,6 +95,8 @@ def test_other_pythons_show_a_measurement_too(version):
         ("time seq 9999 > /dev/null", ["0"]),
         ("seq 9999 > /dev/null; echo $SECONDS", ["0"]),
         ("date; echo $RANDOM $(date +%s) | (cat); bash -c date; printf '%(%F)T'", []),
+        ("echo 'echo $RANDOM' > tool; chmod +x tool; ./tool; . ./tool; sleep 0.1 & wait; cat <<< $(mktemp)", []),
+        ("bash -c 'echo $SECONDS'", ["0"]),
     ],
 )
 def test_a_shell_script(source, expected):

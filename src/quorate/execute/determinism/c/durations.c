@@ -18,7 +18,7 @@ WEAK int Py_AddPendingCall(int (*)(void *), void *);
 WEAK void Py_DecRef(object *);
 WEAK void PyErr_Clear(void);
 WEAK extern const unsigned long Py_Version;
-WEAK extern int shell_initialized; /* of bash, which reads the clock while it starts */
+WEAK extern int executing; /* of bash, which also reads the clock whenever it starts on a script */
 
 typedef object *(*operation)(object *, object *);
 /* The beginnings of PyObject and PyTypeObject. */
@@ -59,7 +59,7 @@ bool is_measuring_program(bool has_fraction) {
     if (!is_known)
         is_own = is_own_program();
     is_known = true;
-    return is_printing_unix_time || (has_fraction && (is_own || (is_bash() && &shell_initialized && shell_initialized)));
+    return is_printing_unix_time || (has_fraction && (is_own || (is_bash() && &executing && executing)));
 }
 
 static void note_duration(int64_t length_ns) {
