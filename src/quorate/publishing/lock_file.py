@@ -22,7 +22,7 @@ from quorate.errors import BadText, UnreadableFile
 from quorate.files.project_files import LOCK_FILE
 from quorate.files.replacement import open_replacement
 from quorate.files.saved_text import read_text
-from quorate.model.runs.run_settings import CLOCK_MS_MAX
+from quorate.model.runs.run_settings import CLOCK_MS_MAX, Readings
 from quorate.model.units import KIB, MIB
 from quorate.texts.strict_parsers import read_toml, typed
 
@@ -48,7 +48,7 @@ class Result(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     arguments: Annotated[str, msgspec.Meta(pattern=r"\A([0-9a-f]{8})?\Z")] = ""
 
 
-class PublishedStart(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class PublishedStart(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
     """The `seed` and the clock with which a bundle has the `result` of the script `step`. Each is empty if the user
     has named it. They apply while the step reads the files in `read`, and those and its packages have the digest
     `inputs`."""
@@ -59,6 +59,7 @@ class PublishedStart(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     inputs: Sha256
     result: Sha256
     read: list[Name]
+    readings: Readings = b""
 
 
 class Entries(msgspec.Struct, forbid_unknown_fields=True):

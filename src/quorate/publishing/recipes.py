@@ -181,8 +181,9 @@ def read_fixed_clock_ms(command: SavedCommand, allow: Collection[str]) -> int | 
     clock_ms = ms_of(command.clock)
     was_saved = format_command(SavedCommand()).strip().encode() in Path(SAVED_COMMAND_FILE).read_bytes()
     if was_saved and OLD_CLOCK not in allow and not any(line.common_clock_ms for line in read_lock()):
-        message = f"every step would start at {time_text(clock_ms)}, because an earlier release has saved that clock"
-        way = "delete its line `clock`, so that steps get the present time; to keep it, run once with "
+        message = f"every step would start at {time_text(clock_ms)}, a clock that an earlier release may have saved"
+        seed = " and its line `seed`, which is no secret" if command.seed == 0 else ""
+        way = f"delete its line `clock`{seed}, so that each step starts afresh; to keep the clock, run once with "
         raise PolicyRefused(message, field=SAVED_COMMAND_FILE, fix=Fix(way, Options(allow=[OLD_CLOCK])))
     return clock_ms
 

@@ -1,6 +1,8 @@
 """A project's steps read true times, and each rerun of their bundle repeats those."""
 
+import contextlib
 import json
+import shutil
 import time
 from pathlib import Path
 
@@ -35,6 +37,9 @@ def test_durations_are_true_and_a_rerun_gives_the_same(author):
     again = author.run(f"rerun {BUNDLE}")
     assert "same" in again.out
     assert "a rerun repeats them, unchecked" in again.out + again.err
+    with contextlib.chdir(shutil.copytree(".", "../copy")):
+        assert author.run("run").out == first.out
+        assert author.run("run --force").out != first.out
     write({"eggs.txt": "2"})
     assert author.run("run").out.split()[0] != first.out.split()[0]
 

@@ -89,6 +89,7 @@ def test_a_copy_of_a_published_project_gets_keys_of_its_own(author):
     write({"key.py": KEY})
     author.run("run --save key.py")
     author.run(f"publish {BUNDLE}")
+    assert list_locked_seeds() == []
     with enter_copy():
         author.run()
         assert Path("drawn.txt").read_bytes() != read_bundle("out/")["drawn.txt"]

@@ -108,6 +108,13 @@ def test_variables_that_are_only_set_or_harmless_stop_nothing(typed, monkeypatch
     assert typed(f"{RUN} job.py").out == "None\n"
 
 
+@pytest.mark.parametrize(("value", "is_setting"), [("300", True), ("/var/scratch", False)])
+def test_a_name_of_the_system_counts_if_its_value_is_a_setting(typed, monkeypatch, value, is_setting):
+    monkeypatch.setenv("TEMP", value)
+    write({"job.py": "import os\nprint(os.getenv('TEMP'))"})
+    assert (typed("run --here --runtime python-small job.py").out == f"{value}\n") == is_setting
+
+
 def test_the_advice_for_a_script_without_network_keeps_its_input(typed):
     attempt = "try:\n    urllib.request.urlopen('http://example.invalid/')\nexcept Exception:\n    pass"
     write({"job.py": f"import urllib.request\n{attempt}\nprint(open('n.csv').read())", "n.csv": "7"})

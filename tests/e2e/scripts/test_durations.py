@@ -29,6 +29,8 @@ MEASURING = {
     "beside a comparison": "began = time.time(); print(time.time() - began, work() == 1)",
     "compared and printed": "def f(t):\n    d = time.time() - t\n    if d < 9:\n        print(d)\nf(time.time())",
     "read by a function": "def f(): print(d)\nt = time.time()\nd = time.time() - t\nif d < 9:\n    f()",
+    "sum": "spent = -time.time(); work(); spent += time.time(); print(spent)",
+    "by a library": "import statistics; print(statistics.pstdev([time.perf_counter(), time.perf_counter()]))",
     "processor": "print(time.process_time(), work(), time.process_time())",
     "timeit": "print(timeit.timeit(work, number=3))",
     "profile": "cProfile.run('work()')",
@@ -75,6 +77,10 @@ def list_durations(source, name="job.py", **request):
 @pytest.mark.parametrize("way", MEASURING)
 def test_each_way_to_measure_in_python_is_seen(way):
     assert list_durations(IMPORTS + MEASURING[way]) == ["0"]
+
+
+def test_a_deadline_is_no_measurement():
+    assert list_durations(IMPORTS + "end = time.monotonic() + 0.01\nwhile time.monotonic() < end:\n    work") == []
 
 
 def test_time_stamps_ages_and_timeouts_are_no_measurements():
@@ -171,7 +177,7 @@ def test_a_vote_stops_at_a_duration_and_each_fix_works(cli):
     write({"busy.py": BUSY})
     stopped = cli("run", "busy.py")
     assert stopped.code
-    assert re.search(r"measured a duration.*--here or --proof trust.*result --allow simulated-clock", stopped.err, re.S)
+    assert re.search(r"measured a duration.*--proof trust.*--allow simulated-clock.*quorate result", stopped.err, re.S)
     accepted = cli("result", "--allow", "simulated-clock")
     assert (accepted.code, float(accepted.out) < 0.02) == (0, True)
     for options in (["--here"], ["--proof", "trust"]):

@@ -263,3 +263,13 @@ def test_a_result_from_another_time_zone_is_not_taken_as_done(batch, monkeypatch
     Path("now.py").write_text("import datetime\nprint(datetime.datetime.fromtimestamp(0))\n")
     order = store(batch, "now.py", runtime="python-small")
     assert [0 in list_missing(zone) for zone in ("Europe/Oslo", "Europe/Oslo", "Asia/Tokyo")] == [True, False, True]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_old", [True, False])
+def test_only_a_batch_of_an_earlier_release_skips_more_than_files(batch: Batch, is_old: bool) -> None:
+    Path("fit.py").write_text("print(1)")
+    with native_visible():
+        order = msgspec.structs.replace(store(batch, "fit.py", skip_missing=True), is_of_earlier_release=is_old)
+        origin = batch_feeder._redraft(batch, order).template.origin
+    assert ("no-network" in origin.list_allowed()) == is_old

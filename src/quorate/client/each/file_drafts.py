@@ -40,7 +40,7 @@ from quorate.scripts.languages.python.starter import starter_settings
 from quorate.scripts.request import RunRequest
 
 FILES_MAX = 100_000
-SUBMIT_AGAIN = "undo the change, or submit the batch again; it runs only what is missing"
+SUBMIT_AGAIN = "undo the change, or submit the batch again; finished runs that the change affects are then paid again"
 HEADER_BYTES = 64 * KIB
 """The bytes that a job's input reserves for the file's name, which may occur several times in the arguments."""
 

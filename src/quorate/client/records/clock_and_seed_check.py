@@ -22,7 +22,9 @@ Recorded = Mapping[str, Collection[str]]
 """The entries of a run's record, by kind."""
 
 
-def require_sound_run(recorded: Recorded, origin: Origin | None, parts: Sequence[Element], acceptance: str) -> None:
+def require_sound_run(
+    recorded: Recorded, origin: Origin | None, parts: Sequence[Element], acceptance: str | Fix
+) -> None:
     """Raise BadScript if the simulated clock has falsified the result, or if the run drew secret numbers from a seed
     that others know or can guess. `acceptance` says how to accept the former."""
     if origin is None:
@@ -34,16 +36,16 @@ def require_sound_run(recorded: Recorded, origin: Origin | None, parts: Sequence
 
 
 def describe_false_time(
-    recorded: Recorded, origin: Origin | None, parts: Sequence[Element], acceptance: str
+    recorded: Recorded, origin: Origin | None, parts: Sequence[Element], acceptance: str | Fix
 ) -> BadScript | None:
     """Return the error for a result that the simulated clock has falsified, unless the user has accepted that."""
     if origin is None or SIMULATED_CLOCK in origin.list_allowed() or not (fault := _find_clock_fault(recorded, parts)):
         return None
     cause, fix = fault
-    if origin.folder and not origin.is_project:
-        fix += "; or run it with --here or --proof trust, which have the real clock"
+    has_choice = origin.folder and not origin.is_project
+    real_clock = Fix("get the real clock with ", Options(proof="trust")) if has_choice else ""
     message = f"the script {cause}, but a checked job's clock leaves out the time of computing"
-    return BadScript(message, field=origin.script, fix=f"{fix}; or {acceptance}")
+    return BadScript(message, field=origin.script, fix=Fix.join("; or ", (fix, real_clock, acceptance)))
 
 
 def _find_clock_fault(recorded: Recorded, parts: Sequence[Element]) -> tuple[str, str] | None:

@@ -176,7 +176,10 @@ class RunRecord:
             message = f"{self._origin.script} needs {some(ignored)}, which the job did not have, and went on without"
             way = "list the package in requirements.txt or environment.yml, or accept the result with "
             raise UnsentFiles(message, fix=Fix(way, Options(allow=[MISSING_PACKAGES])))
-        require_sound_run(self._texts, self._origin, self._parts, self._describe_acceptance(SIMULATED_CLOCK))
+        is_stored = not (self._is_one_of_many or self._is_reopened or (self._origin and self._origin.chain))
+        later = ", which quorate result takes too" if is_stored and self._origin and not self._origin.is_project else ""
+        acceptance = Fix("accept the simulated clock with ", Options(allow=[SIMULATED_CLOCK]), later)
+        require_sound_run(self._texts, self._origin, self._parts, acceptance)
         self._require_own_paths()
         self._require_locales()
         if on_unsent and (names := self._list_unopened()) and all(part.ok for part in self._parts):

@@ -126,6 +126,9 @@ def _tidy() -> None:
     for place in record["removed"]:
         _mark_if_replaced(_whole(place))
     record["copied"] = [place for place in record.get("copied", ()) if os.path.exists(_whole(place))]
+    is_explained = record.pop("Y", None)  # `durations.c` explains J and Y
+    if record.pop("J", None) and not is_explained:
+        _add("durations", "0")
     if "durations" in record:  # threads may change them a little, so only the magnitude of the shortest is kept
         shortest_ms = min(map(int, record["durations"]))
         record["durations"] = [str(1 << shortest_ms.bit_length() if shortest_ms >= _WAIT_MS_MIN else 0)]

@@ -55,7 +55,8 @@ class StepStarts:
         published = self._find_published(inputs.entry_name)
         if not published or published.inputs != _digest_inputs(inputs, published.read):
             return fresh
-        known = StepStart(bytes.fromhex(published.seed) or None, 0 if self._is_forced else published.clock_ms)
+        clock_ms = 0 if self._is_forced else published.clock_ms
+        known = StepStart(bytes.fromhex(published.seed) or None, clock_ms, published.readings if clock_ms else b"")
         _mark_as_public(self._record, [known])
         return _prefer(known, fresh)
 
@@ -157,8 +158,8 @@ def record_starts(record: ProjectRecord, steps: Sequence[StepRun], *, are_publis
             read = sorted(step.result.read)
             inputs = _digest_inputs(StepInputs(step.task, outputs), read)
             seed = (start.seed or b"").hex()
-            clock_ms = 0 if start.readings else start.clock_ms  # each copy takes its own times
-            published = PublishedStart(step.name, seed, clock_ms, inputs, _digest_result(step.result), read)
+            result = _digest_result(step.result)
+            published = PublishedStart(step.name, seed, start.clock_ms, inputs, result, read, start.readings)
             if len(msgspec.json.encode(published)) < LINE_BYTES_MAX // 2:
                 state.starts[step.entry_name[:LOCK_NAME_CHARACTERS]] = published
         outputs |= step.outputs

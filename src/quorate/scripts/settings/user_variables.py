@@ -26,21 +26,23 @@ _HARMLESS = re.compile(
     "|".join(
         (
             # The terminal, the desktop and the account. A loose pattern would hide a setting such as COLOR_THRESHOLD.
-            r"TERM|TERMINFO(_DIRS)?|TERM_PROGRAM(_VERSION)?|TERMCAP|COLUMNS|LINES|TMUX(_PANE)?|VSCODE_\w+",
+            r"TERM|TERMINFO(_DIRS)?|TERM_PROGRAM(_VERSION)?|TERMCAP|TMUX(_PANE)?|VSCODE_\w+",
             r"(NO|FORCE)_COLOR|COLORTERM|COLORFGBG|CLICOLOR(_FORCE)?|(LS|GREP|GCC|PYTHON)_COLORS",
             r"(WAYLAND_)?DISPLAY|DESKTOP_SESSION|GNOME_DESKTOP_SESSION_ID|XDG_\w+|DBUS_\w+|SSH_\w+",
             r"(MAN|GIT_)?PAGER|EDITOR|VISUAL|BROWSER|LESS(OPEN|CLOSE)?|SHELL|SHLVL|PS1|_",
             r"USER|USERNAME|LOGNAME|HOSTNAME|CI",
             # A job has its own directories, locale and time zone. Other notes say where those matter.
-            r"HOME|PATH|PWD|OLDPWD|TMP|TEMP|TMPDIR|\w*CACHE_?DIR|LANG|LANGUAGE|LC_\w+|TZ|TZDIR|QUORATE_\w+",
+            r"HOME|PATH|PWD|OLDPWD|TMPDIR|\w*CACHE_?DIR|LANG|LANGUAGE|LC_\w+|TZ|TZDIR|QUORATE_\w+",
             # These lead to the packages, which the job has in another place.
             r"_?(CONDA|MAMBA|PIXI|PIP|UV|PYENV|RENV)_\w+|VIRTUAL_ENV\w*|PYTHONPATH|R_LIBS\w*|LD_LIBRARY_PATH",
             # A job has no network, and a fixed number of cores.
-            r"(?i:(https?|ftp|all|no)_proxy)|(OPEN)?SSL_\w+|\w+_CA_(BUNDLE|CERTS)|\w+_(NUM|MAX)_THREADS",
+            r"(?i:(https?|ftp|all|no)_proxy)|SSL_CERT_\w+|OPENSSL_\w+|\w+_CA_(BUNDLE|CERTS)|\w+_(NUM|MAX)_THREADS",
             r"PYTHON(UNBUFFERED|DONTWRITEBYTECODE|NOUSERSITE|STARTUP|FAULTHANDLER)|RUST_BACKTRACE",
         )
     )
 )
+_HARMLESS_SETTING = re.compile(r"(COLUMNS|LINES)=\d*|(TMP|TEMP)=.*[/\\].*")
+"""Matches these variables only with the terminal's size or a directory. TEMP=300 is a setting of the user's."""
 _LOOKUP = re.compile(
     r"""(?:environ\.get\(|getenv\(|environ\[(?![^]]*\]\s*=[^=]))\s*\\?["'](\w+)\\?["']"""
     r"""|["'](\w+)\\?["'] (?:not )?in (?:os\.)?environ"""
@@ -53,6 +55,7 @@ _SOURCING = re.compile(r"(?m)(?:^|[;&|{]|\bthen|\bdo)[ \t]*(?:source|\.|-?includ
 def list_user_variables(sent: Collection[str] = ()) -> list[str]:
     """Return the names of the user's variables that may change a result, without those that are `sent`."""
     names = (name for name in os.environ if name.isascii() and name.isidentifier() and name not in sent)
+    names = (name for name in names if not _HARMLESS_SETTING.fullmatch(f"{name}={os.environ[name]}"))
     return sorted(name for name in names if not (_HARMLESS.fullmatch(name) or _is_from_activation(os.environ[name])))
 
 

@@ -126,7 +126,7 @@ static int64_t polling_reading(void) {
     return now_ns;
 }
 
-static int64_t program_reading(const char *module, bool is_own, bool is_measuring) {
+static int64_t program_reading(clockid_t clock, const char *module, bool is_own, bool is_measuring) {
     static int64_t main_steps, own_steps;
     thread.is_polling = is_within(module, POLLING_MODULES);
     if (thread.is_polling && !thread.is_monitor && !strcmp(module, "tqdm._monitor")) {
@@ -146,7 +146,7 @@ static int64_t program_reading(const char *module, bool is_own, bool is_measurin
     keep_pace(step_ns);
     int64_t now_ns = tick(step_ns);
     if (is_measuring)
-        watch_reading(false);
+        watch_reading(is_wall(clock) ? WALL_READING : MONOTONIC_READING);
     return now_ns;
 }
 
@@ -170,7 +170,7 @@ static int64_t reading(clockid_t clock, void *caller, bool has_fraction) {
         return is_of_processor ? real_ns(clock) : origin_ns(clock) + tick(1);
     if (is_of_processor) {
         if (is_measuring(caller, true))
-            watch_reading(true);
+            watch_reading(PROCESSOR_READING);
         return processor_ns += MAIN_STEP;
     }
     if (call_started_ns)
@@ -181,7 +181,7 @@ static int64_t reading(clockid_t clock, void *caller, bool has_fraction) {
     const char *module = running_module();
     bool is_own = module && is_wall(clock) && !settings()->has_image && is_own_reading(module);
     thread.last_reading_ns =
-        module ? program_reading(module, is_own, is_measuring(caller, has_fraction)) : job()->elapsed_ns;
+        module ? program_reading(clock, module, is_own, is_measuring(caller, has_fraction)) : job()->elapsed_ns;
     if (is_own)
         note_own_reading(origin_ns(clock) + thread.last_reading_ns + thread.parent_lead_ns);
     if (thread.is_polling && !is_wall(clock))

@@ -1,8 +1,12 @@
 /* Notices that the user's code measures a duration on the simulated clock, which leaves out the time of computing.
    The journal gets the kind I, with the duration in milliseconds.
 
-   A time stamp is harmless, so in Python only the subtraction of two readings counts. Other programs do not show
-   what they compute, so there a second reading counts. R has its own check in the starter. */
+   A time stamp is harmless, so in Python only the subtraction of two readings counts. A monotonic clock has no other
+   use, and numpy may take the difference. So its second reading gives the kind J, which counts unless there is a Y:
+   some reading was seen in a subtraction, or in a sum for a deadline.
+
+   Other programs do not show what they compute, so there a second reading counts. R has its own check in the
+   starter. */
 #include "shim.h"
 
 #include <stdio.h>
@@ -39,7 +43,7 @@ WEAK extern struct type PyFloat_Type, PyLong_Type;
 /* These measure on behalf of the user's code. */
 static const char *const MEASURING_MODULES[] = {"timeit", "IPython.core.magics.execution", NULL};
 
-static operation subtract_floats, subtract_integers, subtract_dates;
+static operation subtract_floats, subtract_integers, subtract_dates, add_floats, add_integers;
 static bool is_printing_unix_time;
 
 bool is_measuring_module(const char *module) {
@@ -99,20 +103,28 @@ static double to_double(object *number) {
     return number->type == &PyFloat_Type ? PyFloat_AsDouble(number) : 0;
 }
 
-static object *watch_numbers(operation subtract, object *later, object *earlier) {
-    double scale = find_scale(to_double(later));
-    if (scale && scale == find_scale(to_double(earlier)) && is_measuring_module(running_module()))
-        TELL_STARTER("note_numbers", "d", __builtin_fabs(to_double(later) - to_double(earlier)) / scale);
-    return subtract(later, earlier);
+/* Examines `left + right`. In a difference of two readings, one of them is negative. */
+static void examine_sum(double left, double right) {
+    static bool is_explained;
+    double left_scale = find_scale(__builtin_fabs(left)), right_scale = find_scale(__builtin_fabs(right));
+    if (!(left_scale || right_scale) || !is_measuring_module(running_module()))
+        return;
+    if (!is_explained)
+        append('Y', "");
+    is_explained = true;
+    if (left_scale == right_scale && (left < 0) != (right < 0))
+        TELL_STARTER("note_numbers", "d", __builtin_fabs(left + right) / left_scale);
 }
 
-static object *watch_floats(object *later, object *earlier) {
-    return watch_numbers(subtract_floats, later, earlier);
-}
-
-static object *watch_integers(object *later, object *earlier) {
-    return watch_numbers(subtract_integers, later, earlier);
-}
+#define WATCHED(plain, sign) \
+    static object *watch_##plain(object *left, object *right) { \
+        examine_sum(to_double(left), sign to_double(right)); \
+        return plain(left, right); \
+    }
+WATCHED(subtract_floats, -)
+WATCHED(subtract_integers, -)
+WATCHED(add_floats, +)
+WATCHED(add_integers, +)
 
 static object *watch_dates(object *later, object *earlier) {
     double started_s = (double)settings()->started_ns / SECOND, now_s = (double)wall_now_ns() / SECOND;
@@ -122,11 +134,21 @@ static object *watch_dates(object *later, object *earlier) {
 }
 
 /* The name shows whether the type has the usual layout, which it lacks in a Python without the GIL. */
-static void watch(struct type *type, const char *name, operation *plain, operation watched) {
-    if (!*plain && type && !strcmp(type->name, name)) {
-        *plain = type->numbers->subtract;
-        type->numbers->subtract = watched;
+#define WATCH(type, type_name, slot, plain, watched) \
+    if (!plain && (type) && !strcmp((type)->name, type_name)) { \
+        plain = (type)->numbers->slot; \
+        (type)->numbers->slot = watched; \
     }
+
+static void watch_arithmetic(void) {
+    object *module = PyDict_GetItemString(PyImport_GetModuleDict(), "_datetime");
+    struct type *datetime = module ? (void *)PyDict_GetItemString(PyModule_GetDict(module), "datetime") : NULL;
+    struct type *floats = &PyFloat_Type, *integers = &PyLong_Type;
+    WATCH(floats, "float", subtract, subtract_floats, watch_subtract_floats)
+    WATCH(floats, "float", add, add_floats, watch_add_floats)
+    WATCH(integers, "int", subtract, subtract_integers, watch_subtract_integers)
+    WATCH(integers, "int", add, add_integers, watch_add_integers)
+    WATCH(datetime, "datetime.datetime", subtract, subtract_dates, watch_dates)
 }
 
 static int examine_running_code(void *unused) {
@@ -135,18 +157,16 @@ static int examine_running_code(void *unused) {
 }
 
 /* Takes a simulated reading of the measuring code. */
-void watch_reading(bool is_of_processor) {
-    static int64_t processor_count, count, previous_ns;
+void watch_reading(enum reading_kind kind) {
+    static int64_t processor_count, monotonic_count, count, previous_ns;
     int64_t now_ns = job()->elapsed_ns;
-    if (is_of_processor) {
+    if (kind == PROCESSOR_READING) {
         if (processor_count++)
             note_duration(0);
     } else if (is_python()) {
-        object *module = PyDict_GetItemString(PyImport_GetModuleDict(), "_datetime");
-        object *datetime = module ? PyDict_GetItemString(PyModule_GetDict(module), "datetime") : NULL;
-        watch(&PyFloat_Type, "float", &subtract_floats, watch_floats);
-        watch(&PyLong_Type, "int", &subtract_integers, watch_integers);
-        watch((struct type *)datetime, "datetime.datetime", &subtract_dates, watch_dates);
+        watch_arithmetic();
+        if (kind == MONOTONIC_READING && ++monotonic_count == 2)
+            append('J', "");
         /* After a loop, only this version subtracts numbers without asking their type even the first time. */
         if (count++ && &Py_Version && Py_Version >> 16 == 0x030B)
             Py_AddPendingCall(examine_running_code, NULL);

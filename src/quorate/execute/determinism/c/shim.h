@@ -157,7 +157,8 @@ int64_t next_recorded_ns(void);
 /* durations.c */
 bool is_measuring_module(const char *module);
 bool is_measuring_program(bool has_fraction);
-void watch_reading(bool is_of_processor);
+enum reading_kind { WALL_READING, MONOTONIC_READING, PROCESSOR_READING };
+void watch_reading(enum reading_kind kind);
 
 /* waits.c */
 long futex(long word, int operation, long value, const struct timespec *timeout, long other, long mask, void *caller);
