@@ -30,7 +30,8 @@ def undo(*, output: OutputOptions = PLAIN) -> None:
         raise errors.WorldError(f"{error.filename}: {error.strerror}", field="undo", fix=fix) from None
     if not restored:
         message = "no file that a command in this directory has replaced is left to restore"
-        raise errors.UnreadableFile(message, field="undo", fix="change to the directory in which you ran the command")
+        fix = "if you ran it in another directory, or under another name of this one, type quorate undo there"
+        raise errors.UnreadableFile(message, field="undo", fix=fix)
     names = [relative_path(file.place, os.getcwd()) for file in restored]
     displaced = [str(file.displaced) if file.displaced else None for file in restored]
     if output.json:

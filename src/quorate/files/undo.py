@@ -78,7 +78,12 @@ def keep_file(place: Path, backup: Path) -> None:
     backup.parent.mkdir(parents=True, exist_ok=True)
     # A copy to another disk gets its name only when it is complete, or an undo could restore half of it.
     partial = backup.with_name(name_draft())
-    shutil.move(place, partial)
+    try:
+        shutil.move(place, partial)
+    except OSError:
+        if os.path.lexists(place):  # the copy is a fragment
+            partial.unlink(missing_ok=True)
+        raise
     os.replace(partial, backup)
 
 
@@ -128,8 +133,7 @@ def _restore_entry(entry: Path, index: _Index) -> list[Restored]:
             place.rename(new)
         elif os.path.lexists(place):
             keep_file(place, new)
-        place.parent.mkdir(parents=True, exist_ok=True)
-        shutil.move(old, place)
+        keep_file(old, place)
         restored.append(Restored(place, new if os.path.lexists(new) else None))
     return restored
 

@@ -32,6 +32,23 @@ def author(capfd, monkeypatch, tmp_path):
         yield opened
 
 
+def test_an_element_keeps_its_names_and_leaves_whole_and_undo_restores_an_old_result(author):
+    source = "import os, random\nos.mkdir('empty'), os.mkdir('tmp')\nopen('tmp/a', 'w').write(str(random.random()))"
+    write({"a.csv": "", "b.csv": "", "tree.py": source})
+    author.run("run --each '*.csv' tree.py")
+    first = Path("elements/a/tmp/a").read_text()
+    author.run("run --force --each '*.csv' tree.py")
+    assert Path("elements/a/tmp/a").read_text() != first
+    author.run("undo")
+    assert Path("elements/a/tmp/a").read_text() == first
+    author.run("run --each '*.csv' tree.py")
+    Path("b.csv").unlink()
+    author.run("run --each '*.csv' tree.py")
+    assert os.listdir("elements") == ["a"]
+    author.publish("--each '*.csv' --disclose a.csv tree.py")
+    author.require_same_rerun()
+
+
 def test_an_element_draws_the_numbers_of_its_seed_and_a_later_step_sees_only_this_array(author, monkeypatch):
     write({**STUDY, "elements/9/r": "of an earlier study"})
     assert author.publish("--seeds 1-2,7 sim.py --then sum.py").out == "3\n"

@@ -31,6 +31,8 @@ MEASURING = {
     "read by a function": "def f(): print(d)\nt = time.time()\nd = time.time() - t\nif d < 9:\n    f()",
     "sum": "spent = -time.time(); work(); spent += time.time(); print(spent)",
     "by a library": "import statistics; print(statistics.pstdev([time.perf_counter(), time.perf_counter()]))",
+    "by a worker": "import threading\ndef f(t): time.sleep(0.3); print(time.time() - t)\n"
+    "threading.Thread(target=f, args=[time.time()]).start()",
     "processor": "print(time.process_time(), work(), time.process_time())",
     "timeit": "print(timeit.timeit(work, number=3))",
     "profile": "cProfile.run('work()')",

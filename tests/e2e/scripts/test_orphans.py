@@ -17,7 +17,7 @@ SERVER = "import socket; server = socket.socket(socket.AF_UNIX); server.bind('/t
     ("sources", "lost"),
     [
         (["import time; time.sleep(60); open('late.txt', 'w')"], [RUNNING_PROCESS]),
-        ([SERVER + "while True: pass"], [RUNNING_PROCESS]),
+        ([SERVER + "while True: pass"], []),
         ([SERVER + "server.accept()"], []),
     ],
     ids=["sleeper", "busy server", "idle server"],

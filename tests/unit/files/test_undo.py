@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from quorate.client.results.result_files import save_files
+from quorate.errors import InvalidField
 from quorate.files import undo
 
 
@@ -75,3 +76,12 @@ def test_only_the_user_can_read_the_kept_files():
     save(b"new")
     (entry,) = undo.locate_undo_folder().iterdir()
     assert entry.stat().st_mode & 0o077 == 0
+
+
+def test_a_file_that_the_user_writes_during_the_save_stays():
+    def write_meanwhile(planned):
+        Path("b.txt").write_text("mine")
+
+    with pytest.raises(InvalidField, match=r"b\.txt changed while the result was being saved"):
+        save_files({"a.txt": b"1", "b.txt": b"2"}, before=write_meanwhile)
+    assert Path("b.txt").read_text() == "mine"

@@ -5,12 +5,12 @@ from __future__ import annotations
 import contextlib
 import os
 import stat
+from collections.abc import Callable
 from pathlib import Path
 
 from quorate.client.results.large_files import FileContent, LargeContent, NodeSource
 from quorate.errors import BadCommitment, InvalidField, WorldError
 from quorate.files.operating_system import IS_WINDOWS, is_own, open_locked, rename_over
-from quorate.files.undo import keep_file
 from quorate.model.runs.large_files import LargeFile
 
 
@@ -26,8 +26,8 @@ def measure_partial(content: FileContent, place: Path) -> int:
     return 0
 
 
-def download_file(source: NodeSource, file: LargeFile, place: Path, backup: Path | None) -> None:
-    """Download and verify a file, then rename it to `place`. If `backup` is set, move the old file there first."""
+def download_file(source: NodeSource, file: LargeFile, place: Path, vacate: Callable[[], None]) -> None:
+    """Download and verify a file, then call `vacate`, and rename the file to `place`."""
     partial = locate_partial(file, place)
     with os.fdopen(_open_partial(partial), "r+b") as target:
         _require_own_partial(target.fileno(), partial)
@@ -39,8 +39,7 @@ def download_file(source: NodeSource, file: LargeFile, place: Path, backup: Path
             if isinstance(error, BadCommitment | OSError) or not target.tell():
                 partial.unlink()
             raise
-        if backup:
-            keep_file(place, backup)
+        vacate()
         rename_over(partial, place)
 
 

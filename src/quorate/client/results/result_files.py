@@ -89,27 +89,33 @@ def save_files(
         unwritten = {
             file.place: _drop_mode(named[file.path]) for file in saved if _needs_writing(file, named[file.path])
         }
+        stamps = {place: _stamp(place) for place in unwritten}
         contents = {place: one for place, one in unwritten.items() if isinstance(one, bytes | LargeContent)}
         downloaded_bytes = sum(measure_partial(content, place) for place, content in contents.items())
         _require_space([*contents.values()], out or Path(), downloaded_bytes)
         before(saved)
-        backups = plan_backups(planner.users_files, needed=planner.doubted_files)
+        backups = plan_backups(planner.users_files | planner.own_files, needed=planner.doubted_files)
         for place, content in contents.items():
             is_kept = rules.keeps_modes and place in planner.users_files and not is_link(place)
             old_mode = place.stat().st_mode & 0o777 if is_kept else None
-            _write(place, content, 0o600 if rules.is_private(place) else 0o666, backups.get(place))
+            vacate = partial(_vacate, place, stamps[place], backups.get(place))
+            _write(place, content, 0o600 if rules.is_private(place) else 0o666, vacate)
             if old_mode is not None:
                 place.chmod(old_mode if rules.is_local else old_mode & 0o666)  # providers chose the content
         for file in saved:
             if isinstance(entry := named[file.path], WithMode) and file.how != "withheld":
                 set_executable(file.place, entry.is_executable)
+        for place in unwritten.keys() - contents.keys():
+            _vacate(place, stamps[place], None)
         complete_tree(unwritten, backups, out or Path(), kept=planner.existing_folders)
     except OSError as error:
         what = f"{error.filename or out or '.'}: {error.strerror}"
         if error.errno in DISK_FULL_CODES:
             raise DiskFull(what, field="out", fix="free some space, then run quorate result") from None
         raise build_out_error(what) from None
-    return [file._replace(backup=backups.get(file.place)) for file in saved]
+    return [
+        file if file.place in planner.own_files else file._replace(backup=backups.get(file.place)) for file in saved
+    ]
 
 
 def _drop_mode(entry: Entry) -> Entry:
@@ -211,19 +217,34 @@ def _require_few_folders(files: Iterable[str]) -> None:
             raise InvalidField("the result has too many directories", field="result", limit=f"{FOLDERS_MAX:,}", fix=fix)
 
 
-def _write(place: Path, content: FileContent, mode: int, backup: Path | None) -> None:
+def _stamp(place: Path) -> tuple[int, int, int] | None:
+    if not (place.is_symlink() or place.is_file()):
+        return None
+    status = place.lstat()
+    return status.st_ino, status.st_size, status.st_mtime_ns
+
+
+def _vacate(place: Path, stamp: tuple[int, int, int] | None, backup: Path | None) -> None:
+    """Move the old file to its `backup`, if any. Raises InvalidField if the user has written it since the plan."""
+    if _stamp(place) not in (stamp, None):
+        message = f"{printable(str(place))} changed while the result was being saved, so the rest was not saved"
+        raise InvalidField(message, field="out", fix="type quorate result --out NEW_DIRECTORY")
+    if backup and os.path.lexists(place):
+        keep_file(place, backup)
+
+
+def _write(place: Path, content: FileContent, mode: int, vacate: Callable[[], None]) -> None:
     place.parent.mkdir(parents=True, exist_ok=True)
     if isinstance(content, LargeContent) and isinstance(content.source, NodeSource):
-        download_file(content.source, content.file, place, backup)
+        download_file(content.source, content.file, place, vacate)
         return
     with open_replacement(place, mode=mode, sync=None) as file:
         if not isinstance(content, LargeContent):
             file.write(content)
         elif not _move(content, Path(file.name)):
             content.write_into(file)
-        if backup:
-            file.close()  # if the disk is full, this fails while the old file still has its name
-            keep_file(place, backup)
+        file.close()  # if the disk is full, this fails while the old file still has its name
+        vacate()
     if isinstance(content, LargeContent) and isinstance(content.source, RunFolderSource):
         content.source.note_renamed(content.file, place)
 

@@ -129,6 +129,8 @@ class SavePlanner:
         self._deleted_bytes = 0
         self.users_files: dict[Path, bytes] = {}
         """The files to replace, except earlier results of the same project, each with the SHA-256 of its successor."""
+        self.own_files: dict[Path, bytes] = {}
+        """The same for those earlier results. They get a backup too, because a new run draws other numbers."""
         self.existing_folders: set[Path] = set()
         """The result's empty directories that the user has already."""
         self.doubted_files: set[Path] = set()
@@ -244,6 +246,8 @@ class SavePlanner:
         if has_content(place, self._files[path]):
             return SavedFile(path, place, "same")
         if self._rules.is_own(place):
+            if place.is_symlink() or place.is_file():
+                self.own_files[place] = hash_entry(entry)
             return SavedFile(path, place, "replaced")
         if self._names.is_spelled_otherwise(path):  # to the job that was another file, so even `out` keeps it
             return SavedFile(path, self._find_free_place(path), "beside", is_folded=True)

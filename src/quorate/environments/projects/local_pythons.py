@@ -7,7 +7,7 @@ import os
 import re
 import sys
 import sysconfig
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
@@ -138,11 +138,10 @@ def _list_python_path() -> list[Path]:
     return [Path(entry).absolute() for entry in os.environ.get("PYTHONPATH", "").split(os.pathsep) if entry]
 
 
-def activated_python() -> tuple[str, str] | None:
-    """Return the Python 3 version of the activated environment and its name for messages, or None. The environment in
-    which Quorate itself runs is ignored, because it may be unrelated to the script."""
-    prefix = next(iter(list_activated_prefixes()), Path(sys.prefix))
-    if os.path.realpath(prefix) == os.path.realpath(sys.prefix):
+def activated_python(is_ignored: Callable[[Path], bool] = lambda prefix: False) -> tuple[str, str] | None:
+    """Return the Python 3 version of the activated environment and its name for messages, or None."""
+    prefix = next(iter(list_activated_prefixes()), None)
+    if prefix is None or is_ignored(prefix):
         return None
     version = _python_of(prefix)
     return (version, f"the environment {prefix.name}") if version.startswith("3.") else None

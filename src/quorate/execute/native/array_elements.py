@@ -35,15 +35,19 @@ def specialise(task: Task, array: StepArray, index: int) -> Task:
     return replace(task, args=arguments, workspace=replace(task.workspace, environment=tuple(variables)))
 
 
-def move_path(path: str, folder: str) -> str:
-    """Return a step's output path in the job's result. An element's goes in `folder`, with `.outside/` unhidden."""
+def move_path(path: str, folder: str, *, has_tree: bool = True) -> str:
+    """Return a step's output path in the job's result. An element's goes in `folder`, with `.outside/` unhidden. If
+    the job has a tree, a reserved name such as `tmp/` stays as the program wrote it."""
+    path = path.removeprefix(f"{OUTSIDE}0/") if folder and has_tree else path
     return f"{folder}/{path[1:] if path.startswith(OUTSIDE) else path}" if folder else path
 
 
-def move_outputs(outputs: Mapping[str, bytes | LargeFile], printed: bytes, folder: str) -> dict[str, bytes | LargeFile]:
+def move_outputs(
+    outputs: Mapping[str, bytes | LargeFile], printed: bytes, folder: str, *, has_tree: bool = True
+) -> dict[str, bytes | LargeFile]:
     """Return the files that a step adds to the job's result, including an array element's `printed` output."""
     moved: dict[str, bytes | LargeFile] = {f"{folder}/{PRINTED_FILE}": printed} if folder and printed else {}
     for path, content in outputs.items():
-        place = move_path(path, folder)
+        place = move_path(path, folder, has_tree=has_tree)
         moved[place] = content if isinstance(content, bytes) else replace(content, path=place)
     return moved

@@ -281,8 +281,12 @@ class StepChain:
         self._add_totals(replace(done, output=b"") if folder else done, folder)
         own = list_outputs(done)
         left = move_tree(left, own, folder) if folder else left
-        written = move_outputs(own, done.output, folder)
-        places = {move_path(path, folder): locate(one) for path, one in own.items() if isinstance(one, LargeFile)}
+        written = move_outputs(own, done.output, folder, has_tree=self._has_tree)
+        places = {
+            move_path(path, folder, has_tree=self._has_tree): locate(one)
+            for path, one in own.items()
+            if isinstance(one, LargeFile)
+        }
         gone = set() if folder else self._list_changed(done, "gone").union(left.deleted)
         made = set(left.folders).union(() if folder else self._list_changed(done, "new_folder"))
         kept = {posixpath.dirname(path) for path in gone if path in self.tree.files}

@@ -30,6 +30,9 @@ def has_real_clock() -> bool:
 
 
 def note_duration(seconds: float) -> None:
+    threading = sys.modules.get("threading")
+    if sys.modules[__package__].is_worker or (threading and threading.current_thread() is not threading.main_thread()):
+        seconds = 0  # the waits of other workers move the shared clock too, by another amount in each run
     if seconds < _shortest[0]:
         _shortest[0] = seconds
         append("I", str(int(seconds * 1000)))

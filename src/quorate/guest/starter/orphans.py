@@ -1,23 +1,18 @@
 """Tells a process that a script has left at work from a helper, which only waits for requests that will not come."""
 
 import os
-import time
 
 HELPERS = (b"resource_tracker", b"semaphore_tracker", b"popen_loky_posix")
 """Words in the commands of Python's helpers that wait at a pipe. Other helpers are servers."""
-SAMPLE_S, IDLE_TICKS_MAX = 1, 10
 _LISTENING = "00010000"  # the flags of a server's socket in /proc/net/unix
 
 
 def is_any_working(processes: "set[str]") -> bool:
-    """Return whether ending these processes may lose output. One that sleeps may still write, so it counts."""
+    """Return whether ending these processes may lose output. One that sleeps may still write, so it counts. Providers
+    vote on the answer, so it must not depend on how busy a server is."""
     others = [name for name in processes if not any(word in _read(f"{name}/cmdline") for word in HELPERS)]
     listening = _list_listening_sockets()
-    if any(listening.isdisjoint(_list_open_files(name)) and os.path.exists(f"/proc/{name}/exe") for name in others):
-        return True
-    before = sum(map(_count_ticks, others))
-    time.sleep(SAMPLE_S if others else 0)
-    return sum(map(_count_ticks, others)) - before > IDLE_TICKS_MAX
+    return any(listening.isdisjoint(_list_open_files(name)) and os.path.exists(f"/proc/{name}/exe") for name in others)
 
 
 def _list_listening_sockets() -> "set[str]":
@@ -31,11 +26,6 @@ def _list_open_files(process: str) -> "list[str]":
         return [os.readlink(entry.path) for entry in os.scandir(f"/proc/{process}/fd")]
     except OSError:
         return []
-
-
-def _count_ticks(process: str) -> int:
-    """Return the processor time in hundredths of a second. See proc_pid_stat(5)."""
-    return sum(map(int, _read(f"{process}/stat").rpartition(b")")[2].split()[11:15]))
 
 
 def _read(path: str) -> bytes:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -111,7 +112,7 @@ class ProjectRun(NamedTuple):
 def save_results(
     record: ProjectRecord, run: ProjectRun, runner: LocalRunner, checked: RunRecord, *, keeps_inputs: bool = False
 ) -> list[SavedFile]:
-    """Save the results in place of the older files. Those that no run has saved are kept for `quorate undo`.
+    """Save the results in place of the older files, which are kept for `quorate undo`.
 
     With `keeps_inputs`, the `changed_inputs` stay as they are, so that a repeated command changes them only once.
     """
@@ -258,6 +259,12 @@ def _move_other_elements(
     others = (name for name in record.state.files if top in Path(name).parents and name not in used)
     if places := [Path(name) for name in others if record.is_own_file(name)]:
         move_outdated(places, top)
+        gone = {top / place.relative_to(top).parts[0] for place in places}.difference(
+            *(Path(name).parents for name in used)
+        )
+        for folder in sorted((one for each in gone for one, _, _ in each.walk()), reverse=True):
+            with contextlib.suppress(OSError):  # it has files of the user's
+                folder.rmdir()
         names = some(sorted(map(str, places)), 3)
         runner.progress(
             "note", ImportantNote(printable(f"removed the outdated {names}; quorate undo brings that back"))

@@ -395,7 +395,8 @@ class _PythonJob:
             return []
         if self._is_function:
             return [python for read in needs.steps if (python := read.recorded_python)]
-        activated = activated_python()
+        # Earlier releases ignored the environment in which Quorate runs, and their batches go on as they began.
+        activated = activated_python(lambda prefix: needs.is_of_old_batch and prefix.samefile(sys.prefix))
         return [PythonRequest(*activated)] if activated else []
 
     def _attempt(self, hints: Sequence[PythonRequest]) -> _Attempt:

@@ -57,21 +57,21 @@ def test_webassembly_is_refused_if_it_lacks_the_installed_version_of_a_package(i
     version = ours if is_same else "1.21.0"
     record = f"old/lib/python3.10/site-packages/numpy-{version}.dist-info"
     write({f"{record}/METADATA": f"Name: numpy\nVersion: {version}\n", f"{record}/RECORD": "", "b.py": "import numpy"})
-    monkeypatch.setattr(script, "activated_python", lambda: None)  # as if it had the Python of WebAssembly
+    monkeypatch.setattr(script, "activated_python", lambda is_ignored: None)  # as if it had the Python of WebAssembly
     refusal = pytest.raises(UnmetPin, match=rf"numpy {ours} \(not 1\.21\.0\).*--runtime python")
     with contextlib.nullcontext() if is_same else refusal:
         assert draft_of().lanes.webassembly.pack().choices
     assert draft_of(runtime="python").input
 
 
-def test_the_environment_of_quorate_itself_changes_nothing(monkeypatch):
+def test_an_environment_counts_even_if_quorate_is_installed_there(monkeypatch):
     monkeypatch.setattr(sys, "prefix", str(Path("old").absolute()))
-    assert activated_python() is None
-    assert not draft_of().lanes.prefers_native
+    assert activated_python() is not None
+    assert draft_of().lanes.prefers_native
 
 
 def test_a_module_that_the_environment_has_makes_the_job_run_again_once(monkeypatch):
-    monkeypatch.setattr(script, "activated_python", lambda: None)  # as if it had the Python of WebAssembly
+    monkeypatch.setattr(script, "activated_python", lambda is_ignored: None)  # as if it had the Python of WebAssembly
     draft = draft_of(readers="")
     record_of(draft, "imports", "unknown").require_complete(draft.on_unsent)
     with pytest.raises(RunAgain) as again:

@@ -17,7 +17,7 @@ from quorate.environments.projects.known_packages import PACKAGE_OF
 from quorate.environments.projects.local_pythons import activated_python
 from quorate.environments.projects.own_modules import advice_on_own
 from quorate.environments.projects.own_package import find_own_package
-from quorate.environments.projects.project import nearest_project, normalised
+from quorate.environments.projects.project import is_own_checkout, nearest_project, normalised
 from quorate.environments.projects.project_files import ProjectFiles
 from quorate.environments.projects.python_requests import PythonRequest
 from quorate.environments.projects.unread_files import JobLanguages, describe_unread
@@ -129,7 +129,8 @@ class ReadScript(NamedTuple):
             return None
         if importer.is_running:
             return PythonRequest("{}.{}".format(*sys.version_info), "the calling program")
-        activated = activated_python()
+        # A new user activates the .venv of Quorate's repository only for its commands, and may have no native runtime.
+        activated = activated_python(lambda prefix: is_own_checkout(prefix.parent))
         return PythonRequest(*activated) if activated else None
 
     def guest_files(self) -> dict[str, bytes]:
