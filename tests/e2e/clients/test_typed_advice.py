@@ -93,7 +93,7 @@ CASES = {
     "run: a download, without files": Case(FETCH, DOWNLOADS, f"{RUN} --here --skip-missing a.py", 2),
     "run: a secret": Case("", SECRET, f"{RUN} --here --seed 1 a.py", 1),
     "run: a locale": Case("", LOCALE, f"{RUN} --here a.py", 1),
-    "run: generated code": Case("cli/jobs/result_output.py:find_save_error", GENERATES, f"{RUN} a.py", 1),
+    "run: generated code": Case("", GENERATES, f"{RUN} a.py", 1),
     "run: no network": Case("cli/main.py:_advise_here", PRINTS, f"QUORATE_HOME=../none {RUN} a.py", 1),
     "run: whose option": Case(UNCLEAR, OPTION, f"{RUN} a.py --name x", 2),
     "run: a misspelt option": Case(UNCLEAR, OPTION, f"{RUN} --here a.py --hourz 1", 1),
@@ -152,6 +152,7 @@ NOT_PROVOKED = {
     "it needs a model, an SSH host, a new release of a package, a failing disk or an interruption": """
         client/drafting/weight_files.py:refuse_weights execute/models/inputs.py:_refuse_media
         cli/hosts/starting.py:_make_out_relative client/chains/chain_runs.py:require_same_terms
+        client/results/save_plan.py:build_out_error
         client/results/result_files.py node/roles/requester/result_fetcher.py client/results/result_chunks.py
     """,
 }

@@ -130,7 +130,7 @@ class ReadScript(NamedTuple):
         if importer.is_running:
             return PythonRequest("{}.{}".format(*sys.version_info), "the calling program")
         # A new user activates the .venv of Quorate's repository only for its commands, and may have no native runtime.
-        activated = activated_python(lambda prefix: is_own_checkout(prefix.parent))
+        activated = activated_python(lambda prefix: is_own_checkout(prefix.parent) and prefix == Path(sys.prefix))
         return PythonRequest(*activated) if activated else None
 
     def guest_files(self) -> dict[str, bytes]:
