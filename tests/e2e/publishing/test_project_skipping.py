@@ -206,7 +206,8 @@ def edit_at_random(rng):
 
 def run_for_bytes(author):
     answer = json.loads(author.run("run --json").out)
-    return answer["output"], {file["path"]: Path(file["place"]).read_bytes() for file in answer["files"]}
+    places = {file["path"]: Path(file["place"]) for file in answer["files"]}
+    return answer["output"], {path: place.exists() and place.read_bytes() for path, place in places.items()}
 
 
 def run_from_scratch(author, folder):
@@ -233,5 +234,7 @@ def test_after_random_edits_skipping_gives_the_bytes_of_a_run_from_scratch(autho
     edits = []
     for number in range(sample(5, large=40)):
         edits += [edit_at_random(rng) for _ in range(rng.randint(1, 2))]
-        assert run_for_bytes(author) == run_from_scratch(author, tmp_path / f"aside-{number}"), edits
+        expected = run_from_scratch(author, tmp_path / f"aside-{number}")  # first, because a step may delete its input
+        assert run_for_bytes(author) == expected, edits
+    author.run()
     assert list_skipped(author.run()) == STEPS
