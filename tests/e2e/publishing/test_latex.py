@@ -47,7 +47,9 @@ def test_make_gets_latex_once_it_lacks_it_and_old_by_products_are_no_inputs(auth
     assert "Seeds:4242[1]References[1]Heron.Pneumatica" in read_words(results["paper.pdf"])
     assert sorted(results) == ["paper.aux", "paper.bbl", "paper.pdf", "total.tex"]
     assert sorted(read_bundle("in/")) == ["Makefile", "paper.tex", "refs.bib"]
-    assert (Path("paper.aux").read_bytes(), Path("paper.bbl").read_text()) == (results["paper.aux"], r"\undefined")
+    assert all(Path(name).read_bytes() == results[name] for name in ("paper.aux", "paper.bbl"))
+    author.run("undo")
+    assert Path("paper.bbl").read_text() == r"\undefined"
     author.require_same_rerun()
 
 
