@@ -66,6 +66,8 @@ from quorate.scripts.user_locale import find_user_locale
 
 TEXTS_MAX = 40_000
 """The maximum number of entries that are read from a record. A job records at most 5,000 of each kind."""
+SKEW_NS = 60 * 10**9
+"""How far the clock of a file server may be ahead. On Windows, only the modification time shows an edit."""
 LOG_END_CHARACTERS = 2000
 _CANNOT_OPEN = re.compile("cannot open|No such file|does not exist")
 _NO_SUCH_FILE = re.compile(
@@ -549,7 +551,8 @@ class RunRecord:
             return "unknown" if os.path.realpath(name) == os.path.realpath(place) else "yes"
         if origin is None or path in origin.renamed:
             return "unknown"
-        if max(place.lstat().st_mtime_ns, place.lstat().st_ctime_ns) > origin.read_ns:
+        status = place.lstat()  # a file from an archive may be dated in the future
+        if status.st_ctime_ns > origin.read_ns or origin.read_ns < status.st_mtime_ns <= time.time_ns() + SKEW_NS:
             return "no"
         if path in self._sent:
             return "yes"
