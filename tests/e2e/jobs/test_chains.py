@@ -311,9 +311,9 @@ echo $epoch >> history.txt; echo epoch $epoch tmp/* $(busybox wc -c < resume/big
 )
 def test_a_training_that_resumes_from_a_link_equals_its_plain_run(typed, options, target):
     write({"train.py": TRAIN.replace("TARGET", target)})
-    done = typed(f"run {options} --checkpoint-exit-code 85 --out out train.py")
+    typed(f"run {options} --checkpoint-exit-code 85 --out out train.py")
     assert (Path("out/history.txt").read_text(), Path("out/tmp/3.ckpt").read_text()) == ("1\n2\n3\n", "3")
-    assert "last.ckpt -> " in done.err
+    assert Path("out/last.ckpt").read_text() == "3"
 
 
 @pytest.mark.parametrize("place", ["--repeatable", "--here"])

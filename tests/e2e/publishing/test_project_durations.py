@@ -51,7 +51,7 @@ def test_the_readings_are_as_secret_as_the_seed(author):
     opening = Path(BUNDLE).with_suffix(".opening")
     ((start,),) = json.loads(opening.read_text())["starts"].values()
     assert start["readings"]
-    assert "a rerun repeats them, unchecked" in author.ask_reader("verify").out
+    assert "a rerun repeats them, unchecked" in " ".join(author.ask_reader("verify").out.split())
     assert "same" in author.run(f"rerun {BUNDLE} --file eggs.txt --opening {opening}").out
 
 

@@ -20,6 +20,7 @@ from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results import result_files
 from quorate.client.results.array_elements import Element
 from quorate.errors import BadScript, DiskFull, UnsentFiles
+from quorate.execute.containers.layers import WORK
 from quorate.model.runs.workspace import NO_WORKSPACE
 from quorate.scripts.request import RunRequest
 
@@ -191,7 +192,7 @@ def test_what_a_result_has_saved_is_no_unsent_input_of_its_job(out):
     ("log", "is_lack"),
     [
         (f"cat: {RATES}: No such file or directory", True),
-        (f"cat: can't open '/work/{RATES}': No such file or directory", True),
+        (f"cat: can't open '/{WORK}/{RATES}': No such file or directory", True),
         ("wc: 'data/*.csv': No such file or directory", True),
         (f"[Errno 2] No such file or directory: '{RATES}'", True),
         (f"java.io.FileNotFoundException: {RATES} (No such file or directory)", True),

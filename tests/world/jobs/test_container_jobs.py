@@ -409,15 +409,15 @@ def test_each_needs_the_third_entry_only_for_its_large_files() -> None:
     assert [list_versions(drafts.draft([place])) for place in (0, 1)] == [[3], [3, 2, 1]]
 
 
-ACCOUNTS = b"root:x:0:0::/root:/bin/sh\nada:x:7:7::/home/ada:/bin/sh\nbare:x:8:8::/home/bare:/bin/sh\n"
+ACCOUNTS = b"root:x:0:0::/root:/bin/sh\nada:x:7:7::/srv/ada:/bin/sh\nbare:x:8:8::/srv/bare:/bin/sh\n"
 
 
 @pytest.mark.parametrize(
     ("settings", "variable"),
     [
         ({}, "HOME=/root"),
-        ({"User": "ada"}, "HOME=/home/ada"),
-        ({"User": "7:0"}, "HOME=/home/ada"),
+        ({"User": "ada"}, "HOME=/srv/ada"),
+        ({"User": "7:0"}, "HOME=/srv/ada"),
         ({"User": "bare"}, "HOME=/tmp"),
         ({"User": ["no text"], "Env": ["HOME=/opt"]}, "HOME=/opt"),
         ({"WorkingDir": "/data"}, "PWD=/data"),
@@ -430,7 +430,7 @@ def test_a_container_gets_the_home_and_the_empty_workdir_of_its_image_and_keeps_
         draft = drafted("/opt/tool")
         return draft, draft.fingerprint, identify_chain(draft, [], {"checkpoint_exit_code": 85})
 
-    files = [entry(name) for name in ("opt/tool", "root/.toolrc", "home/ada/.toolrc")]
+    files = [entry(name) for name in ("opt/tool", "root/.toolrc", "srv/ada/.toolrc")]
     content = layer(*files, entry("etc/passwd", ACCOUNTS), entry("data", type=tarfile.DIRTYPE))
     Path("tool.tar").write_bytes(oci_archive([content], {"config": settings}))
     monkeypatch.setattr("secrets.token_bytes", bytes)

@@ -99,7 +99,7 @@ def load_state(chain: Chain) -> tuple[JoinedRun, SegmentRow]:
                 raise _explain_expiry(chain, latest) from None
     if latest.is_last:  # the vote may be `no_match`, which `accept_removed_state` has accepted
         element = dataclasses.replace(element, status=RunStatus.SUCCESS)
-    return join_segments(element, chain.list_outputs()), latest
+    return join_segments(element, chain.list_outputs(), chain.read_draft().origin), latest
 
 
 def _explain_expiry(chain: Chain, latest: SegmentRow) -> errors.ResultGone:

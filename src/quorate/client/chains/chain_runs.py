@@ -265,7 +265,7 @@ class ChainWork(RunWork):
             outputs.append(
                 rules.build_segment_output(runs.elements[0], runs.logs[0], decode(runs.result.canonical(), Output))
             )
-        joined = rules.join_segments(runs.elements[0], [*chain.list_outputs(), *outputs])
+        joined = rules.join_segments(runs.elements[0], [*chain.list_outputs(), *outputs], started.draft.origin)
         self.drafts.packages[place] = chain.read_packages()
         super().accept(compute, started, runs._replace(elements=[joined.element]), has_budget=has_budget)
         for line in joined.list_notes():

@@ -100,7 +100,9 @@ def run_segments(
             chain.add_notes(rules.list_loss_notes(record, ran.logs[0]))
             if element.ok or not seen.ok:
                 printed = rules.build_segment_output(element, ran.logs[0], ran.output)
-                return LocalEnd(draft, ran, rules.join_segments(element, [*chain.list_outputs(), printed]))
+                return LocalEnd(
+                    draft, ran, rules.join_segments(element, [*chain.list_outputs(), printed], draft.origin)
+                )
             with contextlib.closing(ran):
                 _add_segment(chain, draft, ran, int(1000 * (time.monotonic() - began_s)))
         except errors.JobError as error:

@@ -30,8 +30,10 @@ from quorate.client.results.large_files import hash_content, list_contents
 from quorate.client.results.remarks import find_remarks, is_loss
 from quorate.crypto.digests import KEY_BYTES, digest
 from quorate.errors import Fix, Options
+from quorate.execute.containers.layers import WORK
 from quorate.execute.containers.task import split_off_image
 from quorate.execute.kinds import kind_of
+from quorate.execute.trees.result_trees import EntriesLeft, describe_result_tree
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
 from quorate.model.demands import LOST_FILES, SCRIPT_WORDS
@@ -39,7 +41,7 @@ from quorate.model.runs.output import INCOMPLETE_REMARK, Output
 from quorate.model.runs.segments import can_be_state, list_folders_above
 from quorate.model.runs.trap import NO_MATCH, RunStatus
 from quorate.model.runs.vote_patterns import VotePatterns
-from quorate.model.runs.workspace import PACKAGES, RunInput, Symlinks
+from quorate.model.runs.workspace import PACKAGES, InputTree, RunInput
 from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import Digest
 from quorate.verify.methods import method_of
@@ -78,13 +80,9 @@ class JoinedRun(NamedTuple):
     element: Element
     log: bytes
     removed: tuple[str, ...]
-    symlinks: Symlinks
 
     def list_notes(self) -> list[str]:
         notes = []
-        if self.symlinks:
-            links = some([f"{name_of(link.path)} -> {link.target}" for link in self.symlinks])
-            notes.append(f"these links have passed between the segments, but a result cannot have them: {links}")
         if self.removed:
             notes.append(f"the program removed {some(self.removed)}, in its jobs only; your own files are not deleted")
         if self.element.ok and self.element.unmatched:
@@ -292,17 +290,21 @@ def build_segment_output(element: Element, log: bytes, output: Output) -> Segmen
     return SegmentOutput(stdout, log, element.record, tuple(filter(can_be_state, output.removed)), output.symlinks)
 
 
-def join_segments(element: Element, outputs: Sequence[SegmentOutput]) -> JoinedRun:
+def join_segments(element: Element, outputs: Sequence[SegmentOutput], origin: Origin | None) -> JoinedRun:
     """Return the latest segment's `element` with all that the segments with these `outputs` have printed."""
     stdout = b"".join(printed.stdout for printed in outputs)
     log = b"".join(printed.log for printed in outputs)
-    element = dataclasses.replace(element, record=b"".join(dict.fromkeys(printed.record for printed in outputs)))
+    targets = {link.path: link.target for last in outputs[-1:] for link in last.symlinks}
+    folder = origin.job.folder if origin and origin.script else f"/{WORK}"
+    tree = describe_result_tree(InputTree((), (), ()), (), EntriesLeft({}, targets, (), ()), folder=folder)
+    records = dict.fromkeys(printed.record for printed in outputs)
+    element = dataclasses.replace(element, record=b"".join((tree.encode_entry(), *records)))
     if element.unchecked:
         element = dataclasses.replace(element, unchecked=dataclasses.replace(element.unchecked, output=stdout, log=log))
     else:
         element = dataclasses.replace(element, written=stdout)
     removed = {path for printed in outputs for path in printed.removed}.difference(element.files)
-    return JoinedRun(element, log, tuple(sorted(removed)), outputs[-1].symlinks if outputs else ())
+    return JoinedRun(element, log, tuple(sorted(removed)))
 
 
 def advise_on_timeout(error: errors.QuorateError, draft: Draft) -> None:

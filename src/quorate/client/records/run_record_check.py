@@ -40,6 +40,7 @@ from quorate.environments.projects.known_packages import LESS_USED, PACKAGE_OF
 from quorate.environments.projects.local_pythons import Environment
 from quorate.environments.projects.project import normalised
 from quorate.errors import BadScript, Fix, Options, UnsentFiles
+from quorate.execute.containers.layers import WORK
 from quorate.execute.trees.result_trees import read_result_tree
 from quorate.files.disk_names import DiskNames
 from quorate.files.file_formatting import printable, some
@@ -688,7 +689,7 @@ def _list_logged_names(log: bytes) -> set[str]:
     """Return the relative paths and patterns of which a log says that there is no such file."""
     lines = islice((line for line in log.splitlines() if b"No such file" in line), LOGGED_FILES_MAX)
     matches = (_NO_SUCH_FILE.search(os.fsdecode(line[:LOG_END_CHARACTERS])) for line in lines)
-    names = {(match[1] or match[2]).removeprefix("/work/") for match in matches if match}
+    names = {(match[1] or match[2]).removeprefix(f"/{WORK}/") for match in matches if match}
     return {name for name in names if not re.search(r"^/|\*\*|\0", name) and not is_remote_path(name)}
 
 

@@ -368,10 +368,9 @@ class StateChanges:
             if old.keys and self._doubted.get((owner, step)) == "changed":
                 return True
             if old.keys and self._doubted.keys() & {(owner, step), (id(value), ("content", None))}:
-                self.notes.append(
-                    f"{_name(self._paths[owner][0], step)} may have changed since your program filled the cache of "
-                    f"{_name(self._paths[id(old.value)][0])}, and the job fills its own"
-                )
+                name = _name(self._paths[id(old.value)][0])
+                message = f"{_name(self._paths[owner][0], step)} may have changed since your program filled {name}"
+                self.differences.append((message, f"call {name}.cache_clear() before the job"))
         return False
 
     def _has_other_content(self, value: Any, reach: Reach) -> bool:
