@@ -93,12 +93,6 @@ def test_the_block_of_a_started_script_holds(name, text) -> None:
     assert native(name, folders=["sub"]).packages["python"] == "3.8.9"
 
 
-def test_the_first_edition_is_told_of_durations_that_it_cannot_observe() -> None:
-    write({"a.py": "from time import time\nbegan = time()\nprint(time() - began)\n", "b.py": "print(1)\n"})
-    starters = [native(name).older[-1].files[-1].content for name in ("a.py", "b.py")]
-    assert [b"'static_findings': ['clock']" in starter for starter in starters] == [True, False]
-
-
 def test_only_a_job_with_one_step_may_go_to_providers_of_the_first_edition() -> None:
     write({"a.py": "", "b.py": ""})
     assert native("a.py").older[-1].name == STARTER

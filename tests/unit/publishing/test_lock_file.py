@@ -22,7 +22,8 @@ def draw_entries(draw):
         return "".join(draw.choices(CHARACTERS, k=draw.randint(1, 9)))
 
     results = {name(): Result(name(), draw.randbytes(32).hex()) for _ in range(3)}
-    return Entries(1, "Europe/Berlin", [name()], {name(): name()}, {name(): {"needs": [{"version": name()}]}}, results)
+    packages = {name(): {"needs": [{"version": name()}]}}
+    return Entries(lock_file.FORMAT, "Europe/Berlin", [name()], {name(): name()}, packages, results)
 
 
 def test_any_names_survive_as_valid_toml_and_line_by_line():

@@ -45,7 +45,8 @@ def test_a_result_replaces_the_version_that_was_sent(ticket, hosted):
     end_run(hosted, {"project/mean.txt": "new", "project/plots/a.svg": ""}, code=3)
     assert save(ticket) == 3
     assert Path("mean.txt").read_text() == "new"
-    assert os.stat("mean.txt").st_mode & 0o077 == 0
+    assert os.stat("mean.txt").st_mode == os.stat("fit.py").st_mode  # a file of the user's keeps its mode
+    assert os.stat("plots/a.svg").st_mode & 0o077 == 0
     assert os.stat("mean.txt").st_mtime_ns == hosted.results().files["project/mean.txt"].modified_ns
     assert find_ticket("on-1", None).is_collected
 

@@ -50,7 +50,7 @@ RECORDS = [
     record("libblas", "3.9", build="1_openblas"),
     *(record("python", version, "zlib") for version in ("2.7.15", "3.8.2", "3.8.6", "3.8.20")),
     record("python", "3.13.1", day="2024-12-01"),
-    record("python", "3.15.0", day="2026-10-01"),
+    record("python", "3.16.0", day="2026-10-01"),
     record("pandas", "1.0.1", PY38, "libblas", build="py38_0", day="2020-02-01"),
     record("pandas", "1.0.5", PY38, "libblas", build="py38_0", day="2020-06-01"),
     record("pandas", "1.5.3", PY38, "libblas", build="py38_0", day="2023-01-01"),
@@ -176,7 +176,7 @@ def test_takes_the_last_python_that_fits_and_that_a_job_can_run(project, asked, 
 
 def test_refuses_python_2(project):
     project.declare("python=2.7")
-    with pytest.raises(UnmetPin, match=r"a job cannot run Python 2\.7, only 3\.6 to 3\.14"):
+    with pytest.raises(UnmetPin, match=r"a job cannot run Python 2\.7, only 3\.6 to 3\.15"):
         project.lock_python()
 
 

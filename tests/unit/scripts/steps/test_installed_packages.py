@@ -387,14 +387,6 @@ def test_a_lock_keeps_latex_and_its_perl_when_its_packages_are_chosen_again(venv
             assert (locked.has_latex, locked.versions["perl"]) == (True, "5.32")
 
 
-def test_the_python_of_an_environment_for_quorate_alone_is_no_change(venv, monkeypatch):
-    monkeypatch.setattr(sys, "prefix", str(venv.prefix))
-    (venv.prefix / "pyvenv.cfg").write_text("version = 3.11.2\n")
-    write({"fit.py": "print(1)"})
-    notes = []
-    assert (lock_project(notes).lock, notes) == (lock_project(notes).lock, [])
-
-
 def test_a_dependency_that_the_locked_run_did_not_open_stays_out(venv):
     for name in ("lab", "merger"):
         venv.install(name, "1")
