@@ -54,7 +54,8 @@ const ORIGINS = {
 };
 const OPEN_SCRIPTS = 3;
 const PLAIN_RUN_PREFIX = "plain run: ";
-const REPEATED_READINGS = "times and durations are those that the author's run has read; a rerun repeats them, unchecked";
+const REPEATED_READINGS =
+  "times and durations are those that the author's run has read; a rerun repeats them, unchecked";
 const REMARKS_SHOWN = 5;
 
 export function contentCards(bundle: ConsistentBundle, facts: Facts): HTMLElement[] {
