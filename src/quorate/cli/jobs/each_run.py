@@ -39,13 +39,13 @@ from quorate.client.each.results_index import IndexRow, write_index
 from quorate.client.each.run_work import RunWork
 from quorate.client.each.sweep_runs import refuse_placeholders_in_code
 from quorate.client.functions.map_progress import MapProgress
-from quorate.client.records.draft_origin import ONCE_SKIPPED, image_as_data
+from quorate.client.records.draft_origin import image_as_data, list_formerly_allowed
 from quorate.client.results.remarks import summarize_remarks
 from quorate.execute.native.array_elements import SEED_VARIABLE
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
 from quorate.market.amount_formatting import in_credits
-from quorate.model.demands import C_LOCALE, OLD_DATA
+from quorate.model.demands import OLD_DATA
 from quorate.model.program import NATIVE
 from quorate.model.runs.step_array import ELEMENTS_FOLDER, PLACEHOLDER
 from quorate.model.runs.workspace import RunInput
@@ -171,7 +171,7 @@ def draft_each(
     if stored:  # a batch goes on with the data sets that it began with
         request = dataclasses.replace(request, allow=(*request.allow, OLD_DATA), user_variables=stored.variables)
     if stored and stored.is_of_earlier_release:  # and with what an earlier release has accepted
-        accepted = (C_LOCALE, *ONCE_SKIPPED) if options.skip_missing else (C_LOCALE,)
+        accepted = list_formerly_allowed(skips_missing=options.skip_missing)
         request = dataclasses.replace(request, allow=(*request.allow, *accepted), is_of_old_batch=True)
     if is_script and stored and request.needed == "ask":
         request = dataclasses.replace(request, needed="send")

@@ -15,8 +15,6 @@ ORIGIN_BYTES_MAX = 2**25
 ARGUMENTS_CHARACTERS_MAX = 1_000
 SeedKind: TypeAlias = Literal["known", "derived", "fresh"]
 """fresh: secret. derived: others can compute it, so a run that draws secrets fails. known: the user allows that."""
-ONCE_SKIPPED = (NO_NETWORK, MISSING_PACKAGES, LOST_FILES, SIMULATED_CLOCK)
-"""The losses besides files that --skip-missing accepted up to release 0.8.0."""
 
 
 class PulledImage(msgspec.Struct, frozen=True, kw_only=True):
@@ -102,12 +100,15 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
 
     def list_allowed(self) -> tuple[str, ...]:
         """Return the words of --allow for the losses with which the result still counts."""
-        if self.allowed is None:
-            return (C_LOCALE, *ONCE_SKIPPED) if self.skips_missing else (C_LOCALE,)
-        return self.allowed
+        return list_formerly_allowed(skips_missing=self.skips_missing) if self.allowed is None else self.allowed
 
     def runtime_as_data(self) -> dict[str, object]:
         return {"runtime": "native", "packages": self.packages} if self.is_native else image_as_data(self.image)
+
+
+def list_formerly_allowed(*, skips_missing: bool) -> tuple[str, ...]:
+    """Return the words of --allow for what releases up to 0.8.0 accepted, with or without --skip-missing."""
+    return (C_LOCALE, NO_NETWORK, MISSING_PACKAGES, LOST_FILES, SIMULATED_CLOCK) if skips_missing else (C_LOCALE,)
 
 
 def format_arguments(arguments: Sequence[str]) -> str:
