@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping
 from msgspec.structs import replace
 
 from quorate.errors import JobStopped
-from quorate.execute.trees.input_trees import arrange_inputs, find_destination, list_with_parents
+from quorate.execute.trees.input_trees import arrange_inputs, list_link_copies, list_with_parents
 from quorate.execute.trees.result_trees import ResultTree
 from quorate.files.file_formatting import printable, some
 from quorate.model.runs.workspace import InputTree, RunFile, Symlink, Workspace
@@ -21,13 +21,7 @@ def apply_leg(workspace: Workspace, written: Mapping[str, bytes], left: ResultTr
     contents = {file.path: file.content for file in files if file.path not in gone} | dict(written)
     links = {link.path: link.target for link in given.symlinks if link.path not in gone and link.path not in written}
     links |= left.links
-    destinations = {path: find_destination(path, target) or "" for path, target in links.items()}
-    contents |= {  # each link of an input has copies
-        link + path[len(destination) :]: content
-        for link, destination in destinations.items()
-        for path, content in contents.items()
-        if destination in list_with_parents(path)
-    }
+    contents |= {copy: contents[original] for copy, original in list_link_copies(links, contents)}
     files = tuple(RunFile(path, contents[path]) for path in sorted(contents))
     tree = InputTree(
         tuple(sorted({*given.executables}.difference(gone, left.plain).union(left.executables))),

@@ -28,8 +28,8 @@ from quorate.execute.engine import OUTPUT_BYTES_MAX, Execution, Glimpse, Tail, T
 from quorate.execute.native.array_elements import PRINTED_FILE, move_outputs, move_path, named_seed, specialise
 from quorate.execute.native.edition_starter import settings_of
 from quorate.execute.native.editions import SECOND_EDITION, require_edition
-from quorate.execute.native.step_trees import is_below_any, list_copies, move_tree
-from quorate.execute.trees.input_trees import arrange_inputs, find_tree
+from quorate.execute.native.step_trees import is_below_any, move_tree
+from quorate.execute.trees.input_trees import arrange_inputs, find_tree, list_link_copies
 from quorate.execute.trees.result_trees import LOST_MAX, ResultTree, read_result_tree, select_links_to
 from quorate.files.job_paths import JobFolders
 from quorate.files.recorded_texts import list_recorded_texts
@@ -104,7 +104,7 @@ class JobTree(NamedTuple):
 
     def with_copies(self, links: Mapping[str, str]) -> JobTree | None:
         """Return the tree with these links and their missing copies, or None if those are too many or too large."""
-        pairs = dict(islice(list_copies(links, self.files), FILES_MAX + 1))
+        pairs = dict(islice(list_link_copies(links, self.files), FILES_MAX + 1))
         copies = {
             path: one if isinstance(one := self.files[original], bytes) else one._replace(path=path)
             for path, original in pairs.items()

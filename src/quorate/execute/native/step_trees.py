@@ -1,23 +1,12 @@
-"""Passes links on between the sandboxes of one job, and moves the tree of an array's element (docs/spec/trees.md)."""
+"""Moves the tree of an array's element into the result of its job (docs/spec/trees.md)."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable
 
 from quorate.execute.native.array_elements import move_path
 from quorate.execute.trees.input_trees import find_destination, list_with_parents
 from quorate.execute.trees.result_trees import ResultTree
-
-
-def list_copies(links: Mapping[str, str], paths: Iterable[str]) -> Iterator[tuple[str, str]]:
-    """Yield the path of each copy that the links need among these files, and that of its original."""
-    sources: dict[str | None, list[str]] = {}
-    for link, target in sorted(links.items()):
-        sources.setdefault(find_destination(link, target), []).append(link)
-    for path in paths if links else ():
-        for destination in list_with_parents(path):
-            for link in sources.get(destination, ()):
-                yield link + path[len(destination) :], path
 
 
 def is_below_any(path: str, tops: Collection[str]) -> bool:

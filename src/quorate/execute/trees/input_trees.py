@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import posixpath
 from collections import Counter
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from itertools import dropwhile
 from typing import NamedTuple
 
@@ -52,6 +52,17 @@ def find_destination(path: str, target: str) -> str | None:
 
 def list_with_parents(path: str) -> tuple[str, ...]:
     return (path, *list_folders_above(path))
+
+
+def list_link_copies(links: Mapping[str, str], paths: Iterable[str]) -> Iterator[tuple[str, str]]:
+    """Yield the path of each copy that the links need among these files, and that of its original."""
+    sources: dict[str | None, list[str]] = {}
+    for link, target in sorted(links.items()):
+        sources.setdefault(find_destination(link, target), []).append(link)
+    for path in paths if links else ():
+        for destination in list_with_parents(path):
+            for link in sources.get(destination, ()):
+                yield link + path[len(destination) :], path
 
 
 def list_empty_folders(folders: Collection[str], paths: Iterable[str]) -> list[str]:

@@ -27,7 +27,8 @@ from quorate.execute.native.step_chain import (
     read_tree,
     with_settings,
 )
-from quorate.execute.native.step_trees import list_copies, move_tree
+from quorate.execute.native.step_trees import move_tree
+from quorate.execute.trees.input_trees import list_link_copies
 from quorate.execute.trees.result_trees import ResultTree, read_result_tree
 from quorate.files.job_paths import JobFolders, name_of
 from quorate.model.runs.large_files import LargeFile, LocalFile
@@ -205,7 +206,7 @@ class StepInputs:
 
     def _add_other_names(self, paths: set[str]) -> set[str]:
         """Add the names that links give to these files, because nothing shows which of them a step has used."""
-        copies = dict(list_copies(self.tree.links, self.tree.files))
+        copies = dict(list_link_copies(self.tree.links, self.tree.files))
         originals = {copies.get(path, path) for path in paths}
         return paths | originals | {path for path, original in copies.items() if original in originals}
 
