@@ -55,8 +55,7 @@ def list_entries(element: Element, *, with_deleted: bool = False) -> dict[str, E
 
 def move_entries(entries: Mapping[str, _Moved], folder: str) -> dict[str, _Moved]:
     """Return a run's entries as paths in `folder`, which stands for its working directory."""
-    names = {path: path if name_of(path).partition("/")[0] in (".", "..") else name_of(path) for path in entries}
-    moved = {move_path(names[path], folder): entry for path, entry in entries.items()}
+    moved = {move_path(path, folder): entry for path, entry in entries.items()}
     if len(moved) < len(entries):
         raise InvalidField(
             "two files of the result have the same name", field="result", fix="let the program rename one"

@@ -38,8 +38,11 @@ def specialise(task: Task, array: StepArray, index: int) -> Task:
 def move_path(path: str, folder: str, *, has_tree: bool = True) -> str:
     """Return a step's output path in the job's result. An element's goes in `folder`, with `.outside/` unhidden. If
     the job has a tree, a reserved name such as `tmp/` stays as the program wrote it."""
-    path = path.removeprefix(f"{OUTSIDE}0/") if folder and has_tree else path
-    return f"{folder}/{path[1:] if path.startswith(OUTSIDE) else path}" if folder else path
+    if not folder:
+        return path
+    if has_tree:
+        path = path.removeprefix(f"{OUTSIDE}0/")
+    return f"{folder}/{path[1:] if path.startswith(OUTSIDE) else path}"
 
 
 def move_outputs(
