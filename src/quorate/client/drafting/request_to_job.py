@@ -121,16 +121,8 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
     request = _with_vote_patterns(request)
     if request.container:
         request, runnable = _container(request)
-    elif request.entrypoint is not None:
-        raise InvalidField("only a container has an entry point", field="entrypoint", fix="omit this option")
-    elif request.share_private_image:
-        raise InvalidField("only a container has an image", field="share-private-image", fix="omit this option")
-    elif request.repeatable:
-        raise InvalidField(
-            "only a container needs --repeatable",
-            field="repeatable",
-            fix="omit --repeatable: other programs are voted on without it",
-        )
+    else:
+        _refuse_container_options(request)
     if runnable is None and is_model(request.program):
         refuse_seed(request)
         return model_builder(request, prepare_model(request))
@@ -165,11 +157,15 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
         origin = origin_of(request, workspace, runnable.steps, read_ns)
         sent = (*origin.sent, *filter(None, sieve.folders))
         origin = msgspec.structs.replace(
-            origin, sent=sent, job=job, writes=tuple(writes), left_out=tuple(sieve.left_out)
-        )
-        origin = msgspec.structs.replace(origin, image=runnable.pulled, private_packages=runnable.private_packages)
-        origin = msgspec.structs.replace(
-            origin, is_container=request.container, named_variables=runnable.named_variables
+            origin,
+            sent=sent,
+            job=job,
+            writes=tuple(writes),
+            left_out=tuple(sieve.left_out),
+            image=runnable.pulled,
+            private_packages=runnable.private_packages,
+            is_container=request.container,
+            named_variables=runnable.named_variables,
         )
         if request.container and not request.is_uploaded:
             note_unsent_in_shell(request, workspace, sent, runnable.is_in_image)
@@ -182,6 +178,19 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
     else:
         builder.private_array(request.inputs).with_ownership_proof()
     return builder.arguments(*request.arguments).without(*request.without).everyday(request.limits)
+
+
+def _refuse_container_options(request: RunRequest) -> None:
+    if request.entrypoint is not None:
+        raise InvalidField("only a container has an entry point", field="entrypoint", fix="omit this option")
+    if request.share_private_image:
+        raise InvalidField("only a container has an image", field="share-private-image", fix="omit this option")
+    if request.repeatable:
+        raise InvalidField(
+            "only a container needs --repeatable",
+            field="repeatable",
+            fix="omit --repeatable: other programs are voted on without it",
+        )
 
 
 def _settle_inputs(request: RunRequest, runnable: Runnable, data: GivenData) -> SettledFiles:
