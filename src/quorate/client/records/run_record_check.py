@@ -179,8 +179,8 @@ class RunRecord:
             message = f"{self._origin.script} needs {some(ignored)}, which the job did not have, and went on without"
             way = "list the package in requirements.txt or environment.yml, or accept the result with "
             raise UnsentFiles(message, fix=Fix(way, Options(allow=[MISSING_PACKAGES])))
-        is_stored = not (self._is_one_of_many or self._is_reopened or (self._origin and self._origin.chain))
-        later = ", which quorate result takes too" if is_stored and self._origin and not self._origin.is_project else ""
+        is_project = self._origin and self._origin.is_project
+        later = ", which quorate result takes too" if self._can_accept_later() and not is_project else ""
         acceptance = Fix("accept the simulated clock with ", Options(allow=[SIMULATED_CLOCK]), later)
         require_sound_run(self._texts, self._origin, self._parts, acceptance)
         self._require_own_paths()
@@ -373,13 +373,15 @@ class RunRecord:
         return for_many if sources[OPTIONS_MAX:] else printable(options)
 
     def _describe_acceptance(self, word: str = "") -> str:
-        """Return how to accept a run with the loss that --allow calls `word`, or else with missing files. `result`
-        would accept one job, and continue no chain or batch."""
+        """Return how to accept a run with the loss that --allow calls `word`, or else with missing files."""
         option = f"--allow {word}" if word else "--skip-missing"
         if self._is_one_of_many:
             return f"run it without {'that' if word else 'them'}: add {option}"
-        is_same_command = self._is_reopened or (self._origin and self._origin.chain)
-        return f"accept the result as it is: {'add' if is_same_command else 'quorate result'} {option}"
+        return f"accept the result as it is: {'quorate result' if self._can_accept_later() else 'add'} {option}"
+
+    def _can_accept_later(self) -> bool:
+        """Return whether to advise `quorate result`. It accepts one job, and continues no chain or batch."""
+        return not (self._is_one_of_many or self._is_reopened or (self._origin and self._origin.chain))
 
     def notes(self, *, in_python: bool = False) -> list[str]:
         """Return the notes that the user should see with an accepted result."""
