@@ -190,7 +190,7 @@ def test_a_vote_stops_at_a_duration_and_each_fix_works(cli):
 
 def test_a_script_with_a_deadline_gets_the_real_clock_here(cli):
     write({"loop.py": BUSY + "while time.perf_counter() - began < 0.1:\n    pass\n"})
-    assert "native" in cli("run", "--here", "loop.py").err
+    assert "; native" in cli("run", "--here", "loop.py").err
 
 
 def test_a_wait_is_true_unless_computing_would_have_outlasted_it(cli):
