@@ -22,6 +22,7 @@ bool has_real_clock(void) {
     return is_real;
 }
 
+/* The first call starts this clock, so `begin` calls it even if the job's own clock is simulated. */
 int64_t real_elapsed_ns(void) {
     atomic_compare_exchange_strong(&job()->real_start_ns, &(int64_t){0}, real_ns(CLOCK_MONOTONIC));
     return real_ns(CLOCK_MONOTONIC) - job()->real_start_ns;
