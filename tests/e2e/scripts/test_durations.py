@@ -1,5 +1,6 @@
 """A run that nobody compares has the real clock. Any other stops if it has measured what its clock leaves out."""
 
+import json
 import math
 import re
 import time
@@ -10,6 +11,7 @@ from tests.support.programs.native import native_visible
 from tests.support.programs.scripts import run_script, write
 from tests.support.terminal import cli_for
 
+from quorate.client.batches.records import open_batch
 from quorate.files.recorded_texts import list_recorded_texts
 
 pytestmark = pytest.mark.slow
@@ -186,6 +188,33 @@ def test_a_vote_stops_at_a_duration_and_each_fix_works(cli):
         done = cli("run", *options, "busy.py")
         assert (done.code, float(done.out) > 0.02) == (0, True)
     assert "real clock" in cli("receipt", "--bundle", "trusted.zip").err
+
+
+@pytest.mark.parametrize(
+    ("source", "fix"),
+    [
+        (BUSY, "--allow simulated-clock"),
+        ("import os, sys\nprint(os.path.exists(open(sys.argv[1]).read()))\n", "--skip-missing"),
+    ],
+    ids=["duration", "unsent file"],
+)
+def test_a_batch_that_follows_the_advice_to_accept_a_loss_pays_for_no_job_twice(cli, network, source, fix):
+    write({"busy.py": source, "in/a.txt": "no such file here", "in/b.txt": "unsent.txt", "unsent.txt": "2"})
+
+    def finish(*options):
+        submitted = cli("submit", "--each", "in/*.txt", *options, "busy.py")
+        assert (batch := submitted.out.strip()), submitted.err
+        return cli("status", batch, "--watch"), json.loads(cli("status", batch, "--json").out)
+
+    def list_jobs(batch, state):
+        return {run.file: run.job for run in open_batch(batch, network.home).list_runs((state,))}
+
+    stopped, before = finish()
+    assert (stopped.code != 0, fix in stopped.err) == (True, True)
+    refused = list_jobs(before["batch"], "failed")
+    accepted, after = finish(*fix.split())
+    assert (accepted.code, after["done"], after["batch"]) == (0, 2, before["batch"])
+    assert refused and refused.items() <= list_jobs(after["batch"], "done").items()
 
 
 def test_a_script_with_a_deadline_gets_the_real_clock_here(cli):

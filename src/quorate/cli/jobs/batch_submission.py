@@ -61,6 +61,7 @@ from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, Fitted, needs_fuel_first
 from quorate.client.each.file_drafts import FileDrafts
 from quorate.client.each.file_results import open_results
+from quorate.client.each.run_window import LACKING_FILES
 from quorate.client.records.draft_origin import image_as_data
 from quorate.crypto.digests import digest
 from quorate.market.amount_formatting import in_credits
@@ -155,7 +156,8 @@ class _EachRequest(BatchRequest):
         self._emptied &= {drafts.names[place] for place in self.missing}
         if not has_same_settings or (self._are_chains and is_forced):  # none of the earlier jobs is of any use
             return runs
-        planned = plan_runs(batch, runs, set(self.missing), is_forced=is_forced)
+        accepts_more = batch.exists() and _accepts_more(self._options, batch.read_order())
+        planned = plan_runs(batch, runs, set(self.missing), is_forced=is_forced, accepts_more=accepts_more)
         outdated |= self._emptied
         return [fresh if fresh.digest in outdated else run for fresh, run in zip(runs, planned, strict=True)]
 
@@ -313,10 +315,19 @@ def fit_first_job(first: Draft, colluders_per_mille: int, runs: int = 1) -> Fitt
     return Fitted(draft, quote)
 
 
-def plan_runs(batch: Batch, wanted: Sequence[BatchRun], missing: set[int], *, is_forced: bool) -> list[BatchRun]:
+def _accepts_more(options: JobOptions, order: BatchOrder) -> bool:
+    """Return whether the command adds --skip-missing, or a word of --allow, to the one that stored the order."""
+    adds_skipping = options.skip_missing and not order.options.get("skip_missing")
+    return adds_skipping or not {*options.allow} <= {*order.options.get("allow", ())}
+
+
+def plan_runs(
+    batch: Batch, wanted: Sequence[BatchRun], missing: set[int], *, is_forced: bool, accepts_more: bool = False
+) -> list[BatchRun]:
     """Return the runs of the batch. Those that it had before keep their jobs, whose results need not be paid again.
 
     Failed runs are repeated if the batch was over, and not if this command only replaces a feeder that was killed.
+    If the command `accepts_more` losses than the last one, a result that was refused for a loss is read again.
     """
     earlier = {run.digest: run for run in batch.list_runs()} if batch.exists() else {}
     repeats_failures = bool(earlier) and batch.read_progress().is_over
@@ -327,6 +338,8 @@ def plan_runs(batch: Batch, wanted: Sequence[BatchRun], missing: set[int], *, is
             run = run._replace(state="done", error=None)
         elif place not in missing and not run.key:
             run = run._replace(state="done")
+        elif accepts_more and not is_forced and isinstance(run.read_error(), LACKING_FILES):
+            run = run._replace(state="waiting", error=None)
         elif (run.state == "failed" and repeats_failures) or (is_forced and run.state in ("done", "failed")):
             run = fresh
         elif run.state == "done":  # its saved files were changed or removed, so they are fetched again

@@ -185,7 +185,7 @@ class RunWork:
         if started.draft.origin and started.draft.origin.script:
             record = RunRecord(compute.origin_of(started.job), runs.elements, is_one_of_many=True)
             # An earlier command may have started the job, before the user followed the advice to add --allow.
-            record.accept(started.draft.origin.list_allowed(), skips_missing=False)
+            record.accept(started.draft.origin.list_allowed(), skips_missing=started.draft.origin.skips_missing)
             record.require_complete(None)
         return runs
 
