@@ -203,7 +203,8 @@ def test_a_batch_that_follows_the_advice_to_accept_a_loss_pays_for_no_job_twice(
 
     def finish(*options):
         submitted = cli("submit", "--each", "in/*.txt", *options, "busy.py")
-        assert (batch := submitted.out.strip()), submitted.err
+        batch = submitted.out.strip()
+        assert batch, submitted.err
         return cli("status", batch, "--watch"), json.loads(cli("status", batch, "--json").out)
 
     def list_jobs(batch, state):
@@ -214,7 +215,8 @@ def test_a_batch_that_follows_the_advice_to_accept_a_loss_pays_for_no_job_twice(
     refused = list_jobs(before["batch"], "failed")
     accepted, after = finish(*fix.split())
     assert (accepted.code, after["done"], after["batch"]) == (0, 2, before["batch"])
-    assert refused and refused.items() <= list_jobs(after["batch"], "done").items()
+    assert refused
+    assert refused.items() <= list_jobs(after["batch"], "done").items()
 
 
 def test_a_script_with_a_deadline_gets_the_real_clock_here(cli):
