@@ -16,6 +16,7 @@ from quorate.execute.runtimes import published as published_module
 from quorate.execute.runtimes.published import published
 from quorate.guest import starter
 from quorate.model.offer import CAPABILITIES_MAX, FUNCTIONS_MAX, FunctionOffer, Offer, prices_of
+from quorate.model.protocols import NEWEST, RULES
 from quorate.model.serialization.codec import decode, encode
 from quorate.node.roles.provider import selftest
 from quorate.node.roles.provider.offer_publisher import _with_capabilities
@@ -60,14 +61,14 @@ def test_a_full_offer_has_room_for_all_editions_and_functions(editions, monkeypa
     later = ("container:amd64 v3", "pinned_container:amd64 v3 0123456789abcdef", "disk:native", "disk:container")
     functions = [FunctionOffer(f"f{n}", bytes(32), bytes(32), True, prices_of()) for n in range(FUNCTIONS_MAX)]
 
-    offer = _with_capabilities(listing(1, functions=tuple(functions)).offer, needed + later + preloaded)
+    offer = _with_capabilities(listing(1, functions=tuple(functions)).offer, needed + later + preloaded, RULES[NEWEST])
 
     assert decode(encode(offer), Offer) == offer
     assert {*needed, *(function.capability for function in functions)} <= set(offer.capabilities)
     assert len(offer.capabilities) == min(CAPABILITIES_MAX, len(needed) + len(later) + len(preloaded) + FUNCTIONS_MAX)
     assert later[0] in offer.capabilities
     everything = needed + later + preloaded
-    assert _with_capabilities(replace(offer, functions=()), everything).capabilities == everything
+    assert _with_capabilities(replace(offer, functions=()), everything, RULES[NEWEST]).capabilities == everything
 
 
 def test_the_newest_edition_runs_the_live_starter():

@@ -45,6 +45,8 @@ def test_no_field_was_removed_or_retyped_and_none_added_without_its_protocol(rel
     if protocol < 15:  # the next two tests show that neither can reach a ledger, or a network of that protocol
         today["Plan"]["fields"]["steps"]["length_max"] = STEPS_MAX
         today["ProposedColumn"]["fields"]["role"]["words"].remove("noise")
+    # tests/unit/ledger/test_upgrades.py shows that the ledger keeps to this rule
+    today["Offer"]["fields"]["capabilities"]["length_max"] = RULES[protocol].capabilities_max
     changed = [
         name for name, was in released.items() if in_protocol(protocol, today[name]) != in_protocol(protocol, was)
     ]

@@ -169,6 +169,7 @@ def post_offer(state: State, call: Incoming[PostOffer]) -> Done:
         check_seal_public(offer.seal_key)
     except PeerError as error:
         raise Refusal(Status.MALFORMED, f"offer: {error.field}") from None
+    refuse_if(len(offer.capabilities) > state.rules.capabilities_max, Status.MALFORMED, "offer: capabilities")
     refuse_if(bool(offer.answers), Status.MALFORMED, "offer: answers")
     refuse_if(offer.network != state.network, Status.OTHER_NETWORK)
     refuse_if(not call.signer == signed.signer == offer.provider, Status.NOT_AUTHORISED)

@@ -13,7 +13,7 @@ from quorate.errors import InvalidField
 from quorate.model.buying import Hold
 from quorate.model.contracts.stark import CLASSES
 from quorate.model.program import FUNCTION, Program
-from quorate.model.protocols import OLDEST, Since
+from quorate.model.protocols import NEWEST, OLDEST, RULES, Since
 from quorate.model.serialization.codec import Part, Value
 from quorate.model.units import (
     Bytes32,
@@ -46,8 +46,7 @@ GPU_JAIL = ("weaker_gpu_jail",)
 """The isolation that a function on a GPU reports instead of the usual jail layers."""
 Words = Annotated[tuple[Word, ...], msgspec.Meta(max_length=32)]
 FUNCTIONS_MAX = 16
-CAPABILITIES_MAX = 64
-"""Each function of an offer counts as one capability."""
+CAPABILITIES_MAX = RULES[NEWEST].capabilities_max
 CREDENTIALS_MAX = 4
 PRICED_ROWS = CLASSES[1:]
 """The sizes of a proof's table, in rows, that have a price. A smaller table costs as much as the first size."""

@@ -31,10 +31,18 @@ from quorate.model.signing.signed_statements import Signed
 from quorate.model.transaction import PostOffer, Register, TransferCredits
 
 
-def offering(world: World, protocol: int) -> str:
+def offering(world: World, protocol: int, **changes: object) -> str:
     who = world.providers[0]
     world.wait(1)
-    return world.status(who, PostOffer(world.network, world.signatures.sign(who, world.offer(who, protocol=protocol))))
+    offer = world.offer(who, protocol=protocol, **changes)
+    return world.status(who, PostOffer(world.network, world.signatures.sign(who, offer)))
+
+
+@pytest.mark.parametrize(("protocol", "statuses"), [(15, ["ok", "malformed"]), (16, ["ok", "ok"])])
+def test_an_offer_has_more_than_48_capabilities_only_from_protocol_16_on(protocol: int, statuses: list[str]) -> None:
+    world = World(protocol=protocol)
+    offers = ({"capabilities": tuple(f"other:{number}" for number in range(count))} for count in (48, 49))
+    assert [offering(world, protocol, **changes) for changes in offers] == statuses
 
 
 def test_the_rules_of_a_released_protocol_never_change() -> None:

@@ -145,11 +145,11 @@ def is_preloaded(program: Program) -> bool:
     return known is not None and known.preloading is not None
 
 
-def fit_capabilities(capabilities: tuple[str, ...]) -> tuple[str, ...]:
+def fit_capabilities(capabilities: tuple[str, ...], room: int = CAPABILITIES_MAX) -> tuple[str, ...]:
     """Drop capabilities until they fit into an offer. Preloaded editions are dropped first, beginning with the
     oldest starters. They merely save time, and every client that supports one also accepts the plain edition. Files on
     disk and the third entry of containers follow, so that whatever fitted in release 0.6.0 is still offered."""
-    excess = len(capabilities) - CAPABILITIES_MAX
+    excess = len(capabilities) - room
     if excess <= 0:
         return capabilities
     editions = [edition for known in published() for edition in known.editions]

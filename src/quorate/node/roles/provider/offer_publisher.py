@@ -17,7 +17,7 @@ from quorate.messaging.envelopes import Message
 from quorate.model.agreement import Roster
 from quorate.model.effects import Post
 from quorate.model.offer import FunctionOffer, Offer, Prices
-from quorate.model.protocols import NEWEST, OLDEST, RULES
+from quorate.model.protocols import NEWEST, OLDEST, RULES, Rules
 from quorate.model.responses.views import NO_STAKE
 from quorate.model.serialization.codec import Value, decode, encode
 from quorate.model.transaction import Answer, AskOffer, PostOffer, WithdrawOffer
@@ -39,12 +39,13 @@ AGE_CHECK_MS = 60_000
 """How often the offer's age is compared with the wall clock, because timers stop while a laptop sleeps."""
 
 
-def _with_capabilities(offer: Offer, capabilities: tuple[str, ...]) -> Offer:
+def _with_capabilities(offer: Offer, capabilities: tuple[str, ...], rules: Rules) -> Offer:
     """Return the offer with these capabilities, and without the privacy tiers or enclave that they do not support."""
     tiers = tuple(price for price in offer.tiers if price in tier_prices(capabilities, price.per_mille))
     enclave = offer.enclave if offer.enclave and offer.enclave.family in capabilities else None
     capabilities += tuple(function.capability for function in offer.functions)
-    return msgspec.structs.replace(offer, capabilities=fit_capabilities(capabilities), tiers=tiers, enclave=enclave)
+    capabilities = fit_capabilities(capabilities, rules.capabilities_max)
+    return msgspec.structs.replace(offer, capabilities=capabilities, tiers=tiers, enclave=enclave)
 
 
 class OfferPublisher(Asker):
@@ -75,7 +76,7 @@ class OfferPublisher(Asker):
         rules = RULES.get(self._node.members.protocol, RULES[OLDEST])
         functions = tuple(one for one in offer.functions if rules.has_gpu_functions or not one.gpu)
         offer = msgspec.structs.replace(offer, functions=functions)
-        offer = _with_capabilities(offer, tuple(filter(rules.allows, self._measured + self.runtimes)))
+        offer = _with_capabilities(offer, tuple(filter(rules.allows, self._measured + self.runtimes)), rules)
         return msgspec.structs.replace(offer, protocol=NEWEST if rules.offers_name_protocol else OLDEST)
 
     def _on_upgraded(self, turn: Turn) -> None:
