@@ -13,7 +13,6 @@ from types import CellType, CodeType, FrameType, FunctionType, GeneratorType, Mo
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Collection
     from typing import Any
 
 NO_STATE = b"no state"
@@ -26,7 +25,6 @@ _EXPANSION_MAX = 100
 
 class _StateVisitor(pickle.Pickler):
     last_without_state: object = None
-    ignored: Collection[str] = ()
 
     def reducer_override(self, value: Any) -> Any:
         kind = type(value)
@@ -63,7 +61,8 @@ class _StateVisitor(pickle.Pickler):
         def is_cache(name: Any, value: object) -> bool:
             if type(name) is not str:
                 return False
-            if name.startswith("_") and ("cache" in name or name in self.ignored or is_empty(value)):
+            # `numpy.vectorize` fills `_ufunc` on its first call.
+            if name.startswith("_") and ("cache" in name or name == "_ufunc" or _is_empty(value)):
                 return True
             return any(isinstance(vars(base).get(name), functools.cached_property) for base in kind.__mro__)
 
@@ -73,30 +72,30 @@ class _StateVisitor(pickle.Pickler):
         return *state[:2], attributes or None, *state[3:]
 
 
-def is_empty(value: object) -> bool:
+def _is_empty(value: object) -> bool:
     return value is None or (type(value) in (dict, list, set) and not value)
 
 
-def digest_of(value: object, ignored: Collection[str] = ()) -> bytes:
+def digest_of(value: object) -> bytes:
     """Return a digest that changes with the state of the value, as far as Python can see that state.
 
-    It leaves out the attributes that are evidently caches, and the private ones that are empty or `ignored`.
+    It leaves out the attributes that are evidently caches, and the private ones that are empty.
     """
     # Without its memo, the bytes do not depend on which equal parts are one object. But only the memo ends a cycle, or
     # avoids exponential time where shared parts have shared parts themselves.
     for has_memo in (False, True):
         try:
-            return _visit_state(value, ignored, has_memo=has_memo)[0]
+            return _visit_state(value, has_memo=has_memo)[0]
         except Exception:
             continue
     return type(value).__name__.encode()
 
 
-def _visit_state(value: object, ignored: Collection[str], *, has_memo: bool) -> tuple[bytes, int]:
+def _visit_state(value: object, *, has_memo: bool) -> tuple[bytes, int]:
     """Return the digest of the value, and the number of frames that went into it."""
     digest = hashlib.sha256()
     frames = 0
-    count_with_memo = functools.cache(lambda: _visit_state(value, ignored, has_memo=True)[1])
+    count_with_memo = functools.cache(lambda: _visit_state(value, has_memo=True)[1])
 
     def write(frame: bytes) -> None:
         nonlocal frames
@@ -106,7 +105,6 @@ def _visit_state(value: object, ignored: Collection[str], *, has_memo: bool) -> 
         digest.update(frame)
 
     visitor = _StateVisitor(SimpleNamespace(write=write), 5)
-    visitor.ignored = ignored
     visitor.fast = not has_memo
     with warnings.catch_warnings(action="ignore"):
         visitor.dump(value)

@@ -32,6 +32,8 @@ class RunRequest:
     data: Sequence[str | DataSet] = ()
     environment: Mapping[str, str] = field(default_factory=dict, repr=False)
     inputs: Sequence[bytes] = field(default=(b"",), repr=False)
+    is_input_pending: bool = False
+    """Whether the command's standard input is a pipe that has had no data so far, but may still get some."""
     runtime: str = ""
     cores: int | None = None
     """The cores that a native script or a container uses."""
@@ -88,6 +90,8 @@ class RunRequest:
     """Files with the download responses that earlier runs lacked, by path in the job."""
     seed: int | None = None
     """The seed of the random numbers that the user has named. Without one, each job gets a fresh seed."""
+    unsent_seed: str = ""
+    """For a function: the place at which its program has seeded a library's generator, which the job does not do."""
     allow: Collection[str] = ()
     """The weaknesses that the user accepts by name. Drafting acts on those in `SCRIPT_WORDS`."""
     takes_variables: bool = False

@@ -365,9 +365,8 @@ def test_a_value_that_earlier_code_has_only_read_stays_at_home(run, sent, monkey
 @pytest.mark.parametrize(
     ("change", "when"), [("if shop.OLD > 1: shop.noise()", "before"), ("shop.noise()", "after")], ids=["named", "used"]
 )
-def test_the_job_uses_its_own_unseeded_generator_with_a_note(run, capsys, change, when):
+def test_the_job_uses_its_own_unseeded_generator(run, change, when):
     assert run(program(change, "shop.noise() < 1", when)) is True
-    assert "shop.NOISE may have changed" in capsys.readouterr().err
 
 
 def test_an_object_that_a_library_completes_on_first_use_does_not_stop_the_job(run):
@@ -504,7 +503,44 @@ def test_a_connection_on_a_class_and_a_log_file_are_left_to_the_job(run, capsys)
     assert run(program(change, expression) + "shop.OUT.close()\n") == ((5,), 1)
     notes = capsys.readouterr().err
     assert "cached in shop.Store._connection cannot travel" in notes
-    assert "shop.OUT may have changed" in notes
+
+
+@pytest.mark.parametrize("when", ["before", "after"])
+@pytest.mark.parametrize(
+    ("change", "is_changed"),
+    [
+        ("helper.WRAPPER.width = 3", True),
+        ("helper.WORDS.append('b')", True),
+        ("helper.WRAPPER._limit = 3", True),
+        ("helper.WRAPPER.wrap('a b'); helper.WORDS.count('b')", False),
+    ],
+)
+def test_an_object_of_a_library_is_left_to_the_job_only_if_both_have_the_same_state(run, change, is_changed, when):
+    helper = "import collections, textwrap\nWRAPPER = textwrap.TextWrapper()\nWORDS = collections.UserList()\n"
+    write({"helper.py": helper})
+    main = "import helper\n" + program(change, "helper.WRAPPER.wrap('ab cd'), ''.join(helper.WORDS)", when)
+    if is_changed:
+        with pytest.raises(quorate.FunctionFailed, match=r"helper\.(WRAPPER|WORDS).*unsent-state"):
+            run(main)
+    assert run(main, allow=["unsent-state"] if is_changed else []) == (["ab cd"], "")
+
+
+def test_a_call_fails_if_a_library_draws_from_a_seed_that_stayed_at_home(run):
+    source = """
+        import random, statistics
+        import quorate
+        random.seed(1)
+
+        @quorate.job(**OPTIONS)
+        def draw():
+            return len(statistics.NormalDist().samples(COUNT)), random.__name__
+
+        RESULT = draw()
+    """
+    assert run(source.replace("COUNT", "0")) == (0, "random")
+    with pytest.raises(quorate.errors.BadScript, match="the seed in line 4 of"):
+        run(source.replace("COUNT", "2"))
+    assert run(source.replace("COUNT", "2"), allow=["unsent-state"]) == (2, "random")
 
 
 def test_a_used_value_from_the_command_line_stops_the_call(run, monkeypatch):

@@ -349,6 +349,11 @@ def test_a_note_names_the_index_beside_each_input_with_options_that_send_it(
         assert "to send that" not in capfd.readouterr().err
 
 
+def test_the_origin_has_the_unsent_files_that_the_shell_names() -> None:
+    Path("tool.tar").write_bytes(oci_archive([layer(entry("bin/sh"))], {"config": {}}))
+    assert drafted("sh", "-c", "[ -e lines ] && echo found").origin.suspected == ("lines",)
+
+
 def test_a_file_that_the_image_has_needs_no_note(capfd: pytest.CaptureFixture[str]) -> None:
     start = {"Cmd": ["/bin/sh", "-c", "cat lines"], "WorkingDir": "/app"}
     Path("tool.tar").write_bytes(oci_archive([layer(entry("bin/sh"), entry("app/lines"))], {"config": start}))
@@ -385,7 +390,9 @@ def offer_entries(monkeypatch: pytest.MonkeyPatch, variants: list[Draft]) -> Non
     """Let the simulated providers offer the programs of these drafts."""
     entries = tuple(variant.program.capabilities[0] for variant in variants)
     build = offer_publisher._with_capabilities
-    monkeypatch.setattr(offer_publisher, "_with_capabilities", lambda offer, words: build(offer, words + entries))
+    monkeypatch.setattr(
+        offer_publisher, "_with_capabilities", lambda offer, words, rules: build(offer, words + entries, rules)
+    )
 
 
 @pytest.mark.slow

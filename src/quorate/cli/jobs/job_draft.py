@@ -26,6 +26,7 @@ from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import QUORUM, AskedLimits
 from quorate.client.drafting.large_inputs import find_data
 from quorate.client.drafting.request_to_job import RunRequest, builder_of, is_function, is_model
+from quorate.client.records.draft_origin import PENDING_INPUT_FIX
 from quorate.client.results.array_elements import lines_of
 from quorate.environments.version_options import suggest_earlier_date
 from quorate.errors import ContradictoryOptions, InvalidField, UserError, WrongArguments
@@ -206,7 +207,7 @@ def request_of(options: JobOptions, words: Sequence[str], purpose: Purpose = "jo
     command = _describe_command(options, os.fspath(program), arguments)
     request = make_recipe(command, purpose, is_own=options.proof == OWN.method)
     as_of = request.versions.as_of
-    return dataclasses.replace(
+    request = dataclasses.replace(
         request,
         program=program,
         files=request.files or _named_by_command(options, request, [*filter(None, [options.entrypoint]), *arguments]),
@@ -230,7 +231,20 @@ def request_of(options: JobOptions, words: Sequence[str], purpose: Purpose = "jo
         command_with=confirmation.command_with,
         note=FewNotes(lambda: suggest_earlier_date(as_of, Path(program).parent) if as_of else ""),
         inputs=_inputs(options),
+        is_input_pending=options.input is None and options.array is None and standard_input.is_pending(),
     )
+    if purpose != "job":
+        refuse_pending_input(request)
+    return request
+
+
+def refuse_pending_input(request: RunRequest | None) -> None:
+    """Raise InvalidField if the program may go without input that arrives later, and nothing would show that.
+
+    The record of a Python script shows it. A container that gets no input is right, as it is in Docker without `-i`.
+    """
+    if request and request.is_input_pending and not (request.container or Path(request.program).suffix == ".py"):
+        raise InvalidField("standard input is an open pipe without data", field="input", fix=PENDING_INPUT_FIX)
 
 
 def _describe_command(options: JobOptions, program: str = "", arguments: Sequence[str] = ()) -> SavedCommand:

@@ -40,6 +40,14 @@ def is_redirected(descriptor: int = 0) -> bool:
     return False
 
 
+def is_pending(descriptor: int = 0) -> bool:
+    """Return whether data may still arrive, although `is_redirected` has given up on it."""
+    with contextlib.suppress(OSError):
+        is_device = stat.S_ISCHR(os.fstat(descriptor).st_mode)
+        return not is_device and (not await_input(descriptor, 0) or _has_unread_data(descriptor))
+    return False
+
+
 def refuse_unread(cause: str, descriptor: int = 0) -> None:
     """Raise InvalidField if there is input that the program does not get. Read nothing, because it may be meant for an
     enclosing shell loop."""

@@ -33,7 +33,7 @@ from quorate.client.drafting.script_runtimes import (
     refuse_native_options,
 )
 from quorate.client.drafting.seeds import choose_seed, refuse_seed, with_fresh_seed
-from quorate.client.drafting.shell_commands import note_unsent_in_shell
+from quorate.client.drafting.shell_commands import find_suspected_inputs
 from quorate.client.drafting.unsent_files import origin_of, send_unsent
 from quorate.client.records.draft_origin import PulledImage
 from quorate.client.script_variants import Choices, ScriptVariants
@@ -168,7 +168,8 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
             named_variables=runnable.named_variables,
         )
         if request.container and not request.is_uploaded:
-            note_unsent_in_shell(request, workspace, sent, runnable.is_in_image)
+            suspected = find_suspected_inputs(request, workspace, sent, runnable.is_in_image)
+            origin = msgspec.structs.replace(origin, suspected=() if request.is_of_old_batch else suspected)
         is_call = any(step.kind == "function" for step in runnable.steps)
         builder.drafted(origin, partial(send_unsent, request, workspace, script, is_function=is_call), lanes, request)
     if request.cores is not None:

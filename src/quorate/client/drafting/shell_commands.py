@@ -1,8 +1,9 @@
-"""Warns if a container's shell command names local files that the job does not have.
+"""Finds the local files that a container's shell command names, and that the job does not have.
 
 Only the files that are words of the command itself are sent, so a name inside `sh -c` or inside a script would make the
 job fail after it has been paid for. Without an index such as `reads.bam.bai`, a tool may even succeed with another
-result. The search is a heuristic, and therefore never decides what is sent.
+result. The search is a heuristic, and therefore never decides what is sent. Such a file may also be an old result,
+which only the run shows (`RunRecord.find_logged_lack`).
 """
 
 from __future__ import annotations
@@ -41,11 +42,11 @@ _SUFFIX = re.compile(r"\.\w+")
 _CREATES = re.compile(r"(?:>|\s-o\s|\s--?out(?:put)?[\s=]) *([^\s;|&]+)|\bmkdir ([^\n;|&]+)")
 
 
-def note_unsent_in_shell(
+def find_suspected_inputs(
     request: RunRequest, workspace: Workspace, sent: Collection[str], is_in_image: Callable[[str], bool]
-) -> None:
-    """Print a note if the container's shell code names local files or directories that are neither among the `sent`
-    paths nor in the image, or if such files lie beside an input and are named after it."""
+) -> tuple[str, ...]:
+    """Return the local paths that are neither `sent` nor in the image, and that the container's shell code names or
+    that lie beside an input and are named after it. Print a note on them, so that the user need not pay in vain."""
     command = [workspace.name, *request.arguments]
     text = _collect_shell_code(command, workspace)
     unsent = [path for path in _list_unsent(text, sent) if not is_in_image(path)]
@@ -60,13 +61,14 @@ def note_unsent_in_shell(
     if companions:
         causes.append(f"the program may look beside its input for {some(companions, 3)}")
     if not causes:
-        return
+        return ()
     fix = "add what it needs to the job's files or folders"
     if request.command_with:
         # With --file or --dir, the files that are words of the command are no longer sent unless they are listed too.
         named = [word for word in words if word in request.files]
         fix = _advise_on_options([*unsent, *companions], named, is_each=bool(request.each_files))
     request.note(ImportantNote(f"{', and '.join(causes)}, which the job does not have; to send that, {fix}"))
+    return *unsent, *companions
 
 
 def _advise_on_options(unsent: Sequence[str], named: Sequence[str], *, is_each: bool) -> str:

@@ -11,6 +11,7 @@ top.here("north")               # the same runtime on this machine
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import functools
 import inspect
 import sys
@@ -377,12 +378,7 @@ class JobFunction(Generic[P, R]):
         excerpt, state = self._cut_with_state(classes)
         origin = self._origin
         text = excerpt.text
-        for line, has_effect in excerpt.settings:
-            message = f"the setting in line {line} of {origin.name} does not reach the job"
-            if has_effect:
-                self._require_allowance(message, f"repeat that line inside {self._name}")
-            else:
-                self._note(f"{self._name}: {message}; if the result depends on it, repeat it inside the function")
+        unsent_seed = self._check_settings(excerpt)
         package = inspect.unwrap(self._function).__globals__.get("__package__") or ""
         values = {**excerpt.values, "__package__": package}
         if state:
@@ -392,7 +388,7 @@ class JobFunction(Generic[P, R]):
         script = Script(origin.name, text.encode(), origin.folder, self._name, package, origin.text.encode(), needs)
 
         def builder_for(some: Sequence[bytes], options: FunctionOptions) -> Builder:
-            request = options.request("function.py", some, self._note)
+            request = dataclasses.replace(options.request("function.py", some, self._note), unsent_seed=unsent_seed)
             runnable = python_runnable(request, script)
             files = (*runnable.files, RunFile(PACKAGES + FUNCTION, packed))
             return options.applied(builder_of(request, runnable._replace(name=self._name, files=files)))
@@ -402,6 +398,18 @@ class JobFunction(Generic[P, R]):
             self._note(f"{self._name}: submit_map starts a Python for each call; the option parts=1 is much faster")
         draws = None if is_map else self._first_draws[self._options.here]
         return FunctionCalls(calls, self._options, classes.class_named, draws)
+
+    def _check_settings(self, excerpt: Excerpt) -> str:
+        """Refuse the settings of libraries that the job would lack. Return the place of a seed that it may not need."""
+        unsent_seed = ""
+        for line, is_doubtful in excerpt.settings:
+            place = f"line {line} of {self._origin.name}"
+            if is_doubtful:
+                unsent_seed = place
+            else:
+                message = f"the setting in {place} does not reach the job"
+                self._require_allowance(message, f"repeat that line inside {self._name}")
+        return unsent_seed
 
     def _cut_with_state(self, classes: OwnClasses) -> tuple[Excerpt, bytes]:
         """Return the function's source, and the changes that the program has made to the modules that are sent with it.
@@ -423,7 +431,8 @@ class JobFunction(Generic[P, R]):
             script = Script(
                 origin.name, excerpt.text.encode(), origin.folder, self._name, package, origin.text.encode()
             )
-            changes = StateChanges(self._snapshot, excerpt, list_sent_modules(script), origin.folder, tried)
+            sent, is_allowed = list_sent_modules(script), UNSENT_STATE in self._options.allow
+            changes = StateChanges(self._snapshot, excerpt, sent, origin.folder, tried, allows_unsent=is_allowed)
             state = changes.pack()
             if not changes.missing:
                 break

@@ -6,10 +6,10 @@ from typing import NamedTuple
 
 
 class Setting(NamedTuple):
-    """A line that configures a library, and whether the function is known to compute something else without it."""
+    """A line that configures a library. It `is_doubtful` if it is a seed, and only the run shows whether it matters."""
 
     line: int
-    has_effect: bool
+    is_doubtful: bool
 
 
 class Excerpt(NamedTuple):

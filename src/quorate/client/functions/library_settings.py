@@ -39,9 +39,9 @@ def list_settings(tree: ast.Module, sent: Sequence[ast.stmt], names: Mapping[str
         if library not in used:
             continue
         if setting.endswith("seed"):
-            yield Setting(node.lineno, _draws_from(library, nodes, names))
-        else:
-            yield Setting(node.lineno, not (library in _OF_THE_PROCESS or _WITHOUT_EFFECT.search(ast.unparse(node))))
+            yield Setting(node.lineno, is_doubtful=not _draws_from(library, nodes, names))
+        elif not (library in _OF_THE_PROCESS or _WITHOUT_EFFECT.search(ast.unparse(node))):
+            yield Setting(node.lineno, is_doubtful=False)
 
 
 def _list_imports(tree: ast.AST) -> Iterator[tuple[str, str]]:

@@ -12,7 +12,7 @@ from quorate.errors import BadScript, Fix, Options
 from quorate.files.file_formatting import some
 from quorate.files.recorded_texts import list_recorded_texts
 from quorate.files.user_notes import ReaderNote
-from quorate.model.demands import KNOWN_SEED, SIMULATED_CLOCK
+from quorate.model.demands import KNOWN_SEED, SIMULATED_CLOCK, UNSENT_STATE
 
 _DRAWS = "the script drew random numbers without a seed, so a run without Quorate draws others"
 UNSEEDED_DRAWS = ReaderNote(_DRAWS, _DRAWS)
@@ -26,13 +26,16 @@ def require_sound_run(
     recorded: Recorded, origin: Origin | None, parts: Sequence[Element], acceptance: str | Fix
 ) -> None:
     """Raise BadScript if the simulated clock has falsified the result, or if the run drew secret numbers from a seed
-    that others know or can guess. `acceptance` says how to accept the former."""
+    that others can guess, or any numbers without the user's seed. `acceptance` says how to accept the former."""
     if origin is None:
         return
     if error := describe_false_time(recorded, origin, parts, acceptance):
         raise error
     if "secret" in recorded and origin.seed_kind == "derived":
         raise describe_known_seed("the script drew secret random numbers", origin.script)
+    if "random" in recorded and origin.unsent_seed and UNSENT_STATE not in origin.list_allowed():
+        message = f"the function drew random numbers, but the seed in {origin.unsent_seed} does not reach the job"
+        raise BadScript(message, fix=f"repeat that line inside the function, or pass allow=[{UNSENT_STATE!r}]")
 
 
 def describe_false_time(

@@ -27,7 +27,7 @@ from quorate.client.records.clock_and_seed_check import (
     list_notes,
     require_sound_run,
 )
-from quorate.client.records.draft_origin import OnUnsent, Origin, Unsent
+from quorate.client.records.draft_origin import PENDING_INPUT_FIX, OnUnsent, Origin, Unsent
 from quorate.client.records.network_attempts import describe_attempts, list_attempts, stored_result_error
 from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import FileContent, LargeContent, list_contents
@@ -167,6 +167,7 @@ class RunRecord:
         """Raise UnsentFiles if the job lacked something that the user has not accepted. If `on_unsent` is given, it
         handles what another run could have. Raise BadScript for problems with the clock, the seed or paths."""
         self._refuse_windows_paths()
+        self._require_input()
         self._require_variables(on_unsent)  # first, because a variable may name the files
         self._require_files(on_unsent)  # before the network, because a script may download only what it does not find
         if on_unsent and (tools := self.lacked_tools()):
@@ -314,6 +315,12 @@ class RunRecord:
             )
             raise BadScript(message, field=origin.script, fix="use a relative path, or add --runtime native")
 
+    def _require_input(self) -> None:
+        """Raise BadScript if the script has found its input empty, where it would have waited for the user's pipe."""
+        if self._origin and self._origin.is_input_pending and "input" in self._texts:
+            message = "the script reads standard input, which was an open pipe without data when the job was sent"
+            raise BadScript(message, field=self._origin.script, fix=PENDING_INPUT_FIX)
+
     def _require_locales(self) -> None:
         """Raise BadScript if the script has named a locale. No machine would accept that name and go on with C."""
         if self._origin and not self._allows(C_LOCALE) and (names := _locales(self._of("locales"))):
@@ -351,21 +358,24 @@ class RunRecord:
         raise UnsentFiles(message, fix=f"start it again with {options}, or {self._describe_acceptance()}")
 
     def find_logged_lack(self, log: bytes, *, is_stored: bool = True) -> UnsentFiles | None:
-        """Return the error for a container that has succeeded, although its log says that it did not find a file
-        which is here. Only a script has a record of what it looked for. `quorate result` can accept only a result that
-        `is_stored`."""
+        """Return the error for a container that has succeeded, although it lacked a file which is here. Only a script
+        has a record of what it looked for, so this goes by the log, and by the suspected paths that were no results.
+        `quorate result` can accept only a result that `is_stored`."""
         origin = self._origin
         if not (origin and origin.is_container and origin.folder) or origin.skips_missing:
             return None
         if not all(part.ok for part in self._parts):
             return None
         found = self._found_here(origin, [(name, "globbed") for name in _list_logged_names(log)])
-        if not (sources := sorted({one.source for one in islice(found, FILES_MAX)})):
+        logged = sorted({one.source for one in islice(found, FILES_MAX)})
+        made = {place for path in self._made for place in (Path(name_of(path)), *Path(name_of(path)).parents)}
+        if not (sources := logged or [path for path in origin.suspected if Path(path) not in made]):
             return None
         options = self._describe_sending(sources, "--dir .")
         acceptance = self._describe_acceptance() if is_stored else "add --skip-missing"
         fix = f"start it again with {options}, and --file for each other input; or {acceptance}"
-        return UnsentFiles(f"the program's log says that it lacked {some(sources)}, which was not sent", fix=fix)
+        cause = "the program's log says that it lacked" if logged else "the program may have gone on without"
+        return UnsentFiles(f"{cause} {some(sources)}, which was not sent", fix=fix)
 
     def _describe_sending(self, sources: Sequence[str], for_many: str) -> str:
         kinds = ("--dir" if os.path.isdir(os.path.join(self._folder, source)) else "--file" for source in sources)

@@ -152,7 +152,21 @@ def run_file(path: str) -> None:
         source = file.read()
     code = compile(source, path, "exec", dont_inherit=True)  # it may import a codec, or unicodedata
     open_imports()
+    _watch_input(sys.stdin.buffer.raw)  # type: ignore[union-attr]
     exec(code, names)
+
+
+def _watch_input(file: "Any") -> None:
+    """Record whether the script finds its standard input empty. At home, it might have waited for data."""
+
+    def read(*buffer: "Any") -> "Any":
+        del file.readinto, file.readall
+        found = file.readinto(*buffer) if buffer else file.readall()
+        if not found:
+            note("input")
+        return found
+
+    file.readinto = file.readall = read
 
 
 def note(name: str, text: str = "") -> None:

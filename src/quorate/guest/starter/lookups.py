@@ -157,6 +157,8 @@ def written(place: str) -> None:
 
 
 def opened(path: "Any", mode: "Any", flags: int) -> None:
+    if path in (0, "/dev/stdin"):
+        note("input")
     place = placed(path)
     if not place:
         return

@@ -129,20 +129,19 @@ def test_what_would_differ_in_the_job_is_refused(top_of, text, said) -> None:
         ("import random\nrandom.seed(None)", "random.Random(n).random()", False),
         ("import logging\nlogging.root.level = logging.root.level", "logging.info(n)", False),
         ("import sys\nsys.setrecursionlimit(sys.getrecursionlimit()); sys.path[0] = sys.path[0]", "sys.path", False),
-        ("import random\nrandom.seed(None)", "random.seed(n); random.random()", None),
-        ("import string, math\nstring.digits = string.digits", "math.pi", None),
-        ("from math import *\nA = {}; A[1] = 2", "A, sin(n)", None),
-        ("class Rates: tax = 1\nRates.tax = 2", "Rates.tax", None),
+        ("import random\nrandom.seed(None)", "random.seed(n); random.random()", False),
+        ("import string, math\nstring.digits = string.digits", "math.pi", False),
+        ("from math import *\nA = {}; A[1] = 2", "A, sin(n)", False),
+        ("class Rates: tax = 1\nRates.tax = 2", "Rates.tax", False),
     ],
 )
-def test_a_setting_that_stays_at_home_stops_if_it_has_an_effect(top_of, capsys, setting, expression, has_effect):
+def test_a_setting_that_stays_at_home_stops_if_it_has_an_effect(top_of, setting, expression, has_effect):
     top = quorate.job(top_of(f"{setting}\ndef top(n): {expression}"))
     if has_effect:
         with pytest.raises(InvalidField, match=r"line 2 of mine\.py does not reach the job.*unsent-state"):
             top.map([])
         top = top.options(allow=["unsent-state"])
     assert top.map([]) == top.map([])
-    assert capsys.readouterr().err.count("does not reach the job") == (has_effect is False)
 
 
 def test_lifting_a_stop_does_not_rename_a_map() -> None:

@@ -16,7 +16,7 @@ from pathlib import Path
 from types import BuiltinMethodType, FunctionType, MemberDescriptorType, MethodType, ModuleType, SimpleNamespace
 from typing import Any, NamedTuple
 
-from quorate.guest.object_digest import NO_STATE, digest_of, is_empty
+from quorate.guest.object_digest import NO_STATE, digest_of
 
 ATOMS = (type(None), bool, int, float, complex, str, bytes)
 PARTS_MAX = 1_000
@@ -41,7 +41,7 @@ Step = tuple[str, Any]
 class Node(NamedTuple):
     """An object at one moment. A `leaf` has a digest in place of parts. The parts of a `fixed` one cannot be set.
 
-    The `keys` of a leaf are the names of its attributes that are not empty. A filled `functools.cache` has one key.
+    A filled `functools.cache` has one of the `keys`.
     """
 
     value: Any
@@ -85,14 +85,6 @@ def is_same(first: object, second: object) -> bool:
     if first is second or type(first) is not type(second) or type(first) not in ATOMS:
         return first is second
     return repr(first) == repr(second) if isinstance(first, float | complex) else first == second
-
-
-def has_only_initialized(old: Node, new: Node) -> bool:
-    """Return whether a library's object has only filled private attributes that were empty, as on its first use."""
-    if hasattr(type(new.value), "__setitem__"):  # a container, such as a `ConfigParser`, keeps its content there
-        return False
-    filled = set(new.keys) - set(old.keys)
-    return bool(filled) and digest_of(new.value, filled) == old.digest
 
 
 def is_special(name: object) -> bool:
@@ -144,8 +136,7 @@ class ObjectGraph:
         is_own = kind.__module__ in self._own and all(base.__new__ is object.__new__ for base in foreign)
         if is_own or kind in (SimpleNamespace, argparse.Namespace):
             return Node(value, "instance", _as_parts(_attributes(value).items()))
-        filled = tuple(name for name, part in _attributes(value).items() if not is_empty(part))
-        return Node(value, "leaf", {}, filled, _digest_leaf(value))
+        return Node(value, "leaf", {}, digest=_digest_leaf(value))
 
     def _split_namespace(self, value: Any) -> Node:
         if issubclass(type(value), type):

@@ -11,13 +11,14 @@ import logging
 import random
 import re
 import sys
+import threading
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from enum import Enum
 from fractions import Fraction
 from pathlib import Path, PosixPath
-from types import BuiltinMethodType, CodeType, FunctionType, GeneratorType, MethodType, ModuleType, SimpleNamespace
+from types import BuiltinMethodType, CodeType, FunctionType, MethodType, ModuleType, SimpleNamespace
 from typing import Any, NamedTuple
 
 from quorate.client.functions.caller_state.command_line import EFFECT, list_argument_globals
@@ -30,7 +31,6 @@ from quorate.client.functions.caller_state.object_graph import (
     Node,
     ObjectGraph,
     Step,
-    has_only_initialized,
     is_same,
     is_special,
     list_own_modules,
@@ -45,6 +45,7 @@ from quorate.client.functions.caller_state.unseen_changes import (
 from quorate.client.functions.excerpt import Excerpt
 from quorate.guest.object_digest import digest_of
 from quorate.guest.values import NoPlainValue, pack
+from quorate.model.demands import UNSENT_STATE
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.scripts.languages.python.script import Script, read_script
 
@@ -53,6 +54,7 @@ _HOME = ""
 """The name of the function's own module in a path."""
 _ABSENT = object()
 _COUNT = re.compile(r"count\(([-\d, ]+)\)")
+_LOCKS = (type(threading.Lock()), type(threading.RLock()))
 _REPLACED = ("changed", "replaced")
 _RANDOM_GENERATORS = ("Random", "RandomState", "default_rng", "Generator")
 
@@ -112,12 +114,19 @@ class StateChanges:
     """Compares the modules that are `sent`, and the objects that the `excerpt` defines, with the snapshot.
 
     `missing` lists the functions and classes that a change refers to and the job lacks. Those whose ids are in
-    `refused` cannot be added. `notes` warn where the job uses its own object, because the caller's cannot be sent.
-    `differences` has a message and a fix for each value that is known to be another in the job.
+    `refused` cannot be added. `notes` say what becomes of caches. `differences` has a message and a fix for each value
+    that is known to be another in the job. With `allows_unsent`, its own objects replace unsendable ones.
     """
 
     def __init__(
-        self, snapshot: ModuleSnapshot, excerpt: Excerpt, sent: SentModules, folder: Path, refused: set[int]
+        self,
+        snapshot: ModuleSnapshot,
+        excerpt: Excerpt,
+        sent: SentModules,
+        folder: Path,
+        refused: set[int],
+        *,
+        allows_unsent: bool,
     ) -> None:
         self.missing: list[Any] = []
         self.notes: list[str] = []
@@ -126,6 +135,7 @@ class StateChanges:
         self._excerpt = excerpt
         self._folder = str(folder)
         self._refused = refused
+        self._allows_unsent = allows_unsent
         self._globals = snapshot.function.__globals__
         self._now = ObjectGraph(self._globals)
         self._table: list[tuple[str, Any, str]] = []
@@ -161,10 +171,6 @@ class StateChanges:
     def pack(self) -> bytes:
         """Return the serialized changes for the job, or empty bytes if there are none."""
         edits = [edit for node in self._seen.values() if (edit := self._edit(node))]
-        for key, old in self._seen.items():
-            is_used = old.kind == "leaf" and key in self._wanted.objects
-            if is_used and old.digest != self._now.node_of(old.value).digest and self._is_kept(old.value):
-                self._note_doubt(self._paths[key][0])
         if sys.argv[1:]:
             self._find_argument_globals()
         changes = self._rebound_imports()
@@ -392,7 +398,7 @@ class StateChanges:
         if old.kind != new.kind:
             return True
         is_unseeded = self._is_seeded.get(id(old.value)) is False
-        return old.digest != new.digest and not is_unseeded and not has_only_initialized(old, new)
+        return old.digest != new.digest and not is_unseeded
 
     def _is_kept(self, value: Any) -> bool:
         """Return whether the job's own object, after the edits, can be used in place of this one."""
@@ -479,9 +485,6 @@ class StateChanges:
             return None
         return _name(path, step) if is_attribute else _name(path)
 
-    def _note_doubt(self, path: ObjectPath) -> None:
-        self.notes.append(f"{_name(path)} may have changed in your program but cannot travel, so the job uses its own")
-
     def _rebound_imports(self) -> list[Change]:
         """Return changes for names from `from m import x` whose object may differ from what the job would import."""
         changes: list[Change] = []
@@ -531,7 +534,8 @@ class StateChanges:
         """Return the value's index in the table. With `is_doubted`, the job may have an equal value at `path`."""
         if type(value) in ATOMS:
             number = self._describe_plain(value, path)
-            return self._describe_own(value, path, number) if is_doubted and number in self._unsendable else number
+            is_compared = is_doubted and number in self._unsendable
+            return self._describe_doubted(value, path, number) if is_compared else number
         if id(value) in self._numbers:
             return self._numbers[id(value)]
         node = self._now.node_of(value)
@@ -546,20 +550,31 @@ class StateChanges:
             is_doubted = False
         built = self._describe_new(node, path, is_doubted) if len(path) < 40 else None
         message = _explain(path, f"a value of the type {type(value).__name__} cannot travel")
+        message += f"; with allow=[{UNSENT_STATE!r}], the job uses what its own import makes"
         if built is not None:
             self._table[number] = self._table[built][0], self._table[built][1], self._table[built][2] or message
         else:
             self._table[number] = "unsent", None, message
         if built is None or not self._unsendable.isdisjoint(range(number, len(self._table))):
             self._unsendable.add(number)
-        is_sent = self._table[number][0] != "unsent"
-        if not is_sent and (_is_log(value) or (is_doubted and not _is_comparable(value))):
+        if self._table[number][0] == "unsent" and self._is_replaceable(value, is_doubted=is_doubted):
             self._numbers[id(value)] = self._describe_own(value, path, number)
         elif is_doubted:
-            details = (self._refer(path), b"" if is_sent else digest_of(value), number if is_sent else None)
-            wrapper = self._numbers[id(value)] = self._add("equal", details, self._table[number][2])
-            self._unsendable.update([wrapper] if number in self._unsendable else [])
+            self._numbers[id(value)] = self._describe_doubted(value, path, number)
         return self._numbers[id(value)]
+
+    def _is_replaceable(self, value: Any, *, is_doubted: bool) -> bool:
+        """Return whether the job may use its own object in place of one that cannot be sent, however they differ."""
+        is_unseeded = _is_random_generator(value) and not self._is_seeded.get(id(value))
+        return self._allows_unsent or _is_log(value) or (is_doubted and (is_unseeded or type(value) in _LOCKS))
+
+    def _describe_doubted(self, value: Any, path: ObjectPath, number: int) -> int:
+        """Let the job use its own object if that is equal to the value, and otherwise what `number` describes."""
+        is_sent = self._table[number][0] != "unsent"
+        details = (self._refer(path), b"" if is_sent else digest_of(value), number if is_sent else None)
+        wrapper = self._add("equal", details, self._table[number][2])
+        self._unsendable.update([wrapper] if number in self._unsendable else [])
+        return wrapper
 
     def _describe_cache(self, cache: Any, path: ObjectPath) -> tuple[str, Any, str]:
         name = _name(path)
@@ -586,8 +601,7 @@ class StateChanges:
         return self._add("generator", self._describe_plain((kind.__name__, state, seeds), path))
 
     def _describe_own(self, value: Any, path: ObjectPath, unsent: int) -> int:
-        """Let the job use its own object for an unsendable one, because a merely suspected change must not stop it."""
-        self._note_doubt(path)
+        """Let the job use its own object for an unsendable one."""
         number = self._add("fallback", (self._refer(path), type(value).__name__), self._table[unsent][2])
         self._unsendable.add(number)
         return number
@@ -678,13 +692,6 @@ def _is_log(value: Any) -> bool:
     """Return whether the value only receives output, so that the job's own copy gives the same results."""
     is_file = isinstance(value, io.TextIOWrapper) and not value.closed
     return isinstance(value, logging.Handler) or (is_file and not value.readable())
-
-
-def _is_comparable(value: Any) -> bool:
-    """Return whether every import creates an equal value, so that the job can detect a change by its digest."""
-    if type(value) is GeneratorType:
-        return inspect.getgeneratorstate(value) != inspect.GEN_CREATED
-    return type(value) is FunctionType or issubclass(type(value), type)
 
 
 def _find_constructor(node: Node) -> tuple[Any, ...]:
