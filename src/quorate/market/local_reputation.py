@@ -9,7 +9,7 @@ own requester, and an operator is excluded only if its results differ much more 
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence, Set
 from typing import Literal
 
 import msgspec
@@ -31,8 +31,6 @@ OUTLIER_MS = GATE // RECOVERY_PER_DAY * DAY_MS
 """An outlier is excluded for as long as an operator with a wrong result."""
 VOTES_MAX = 200
 """At this many votes an operator's counts are halved, so that a long honest past does not hide recent cheating."""
-ACCUSERS_MAX = 22
-"""This many accusers are believed in any network. They are more than a third of a full roster."""
 
 
 class Experience(msgspec.Struct, frozen=True):
@@ -61,7 +59,7 @@ class VoteHistory(msgspec.Struct, frozen=True):
     dissents: int = 0
     last_dissent_ms: int = 0
     accusers: tuple[str, ...] = ()
-    """Up to `ACCUSERS_MAX` of the operators that have outvoted this one. Releases before 0.7.1 did not store them."""
+    """The operators that have outvoted this one. Releases before 0.7.1 did not store them."""
 
     def after(self, lesson: Lesson, now_ms: int, winners: Sequence[str] = ()) -> VoteHistory:
         """Return the history with one more job, in which `winners` gave the accepted result.
@@ -77,11 +75,11 @@ class VoteHistory(msgspec.Struct, frozen=True):
             votes=self.votes // divisor + 1,
             dissents=self.dissents // divisor + differs,
             last_dissent_ms=now_ms if differs else self.last_dissent_ms,
-            accusers=tuple(sorted({*self.accusers, *winners}))[:ACCUSERS_MAX] if differs else self.accusers,
+            accusers=tuple(sorted({*self.accusers, *winners})) if differs else self.accusers,
         )
 
 
-def score_histories(histories: Mapping[str, VoteHistory], now_ms: int) -> dict[str, int]:
+def score_histories(histories: Mapping[str, VoteHistory], known: Set[str], now_ms: int) -> dict[str, int]:
     """Return the score of each operator for one requester: 0 for an outlier, and otherwise its usual score.
 
     A program that is not deterministic makes all operators differ about equally often. An operator that becomes an
@@ -93,7 +91,7 @@ def score_histories(histories: Mapping[str, VoteHistory], now_ms: int) -> dict[s
     def is_outlier(own: VoteHistory) -> bool:
         if own.dissents < DISSENTS_MIN or now_ms >= own.last_dissent_ms + OUTLIER_MS:
             return False
-        if 0 < len(own.accusers) < ACCUSERS_MAX and not is_dissent_proven(len(own.accusers), len(histories)):
+        if not is_dissent_proven(own.accusers, known):
             return False
         other_votes = votes - own.votes
         # An excluded operator casts no votes, so after an unlucky start its rate of dissent would never fall. It
@@ -105,13 +103,13 @@ def score_histories(histories: Mapping[str, VoteHistory], now_ms: int) -> dict[s
     return {operator: 0 if is_outlier(own) else own.experience.at(now_ms) for operator, own in histories.items()}
 
 
-def is_dissent_proven(accusers: int, operators: int) -> bool:
-    """Return whether an outvoted operator may be left out of jobs, if `accusers` different operators have outvoted it.
+def is_dissent_proven(accusers: Collection[str], known: Set[str]) -> bool:
+    """Return whether an operator that these `accusers` have outvoted, in any number of votes, may be left out of jobs.
 
     Colluders who win a vote make an honest member look wrong. Each such exclusion would raise their odds of winning the
-    next one, so the accusers must be more than a third of all `operators`.
+    next one, so the accusers must be a majority of the `known` operators, including those that are asleep.
     """
-    return 3 * accusers > operators
+    return 2 * len(known & set(accusers)) > len(known)
 
 
 def left_out(scores: Mapping[str, int], needed: int) -> frozenset[str]:

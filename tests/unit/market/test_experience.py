@@ -23,7 +23,9 @@ def test_the_worst_go_first_but_most_and_enough_remain() -> None:
 def test_an_outlier_differs_three_times_and_four_times_as_often_as_the_others_within_25_days() -> None:
     def score(dissents: int, other_votes: int, other_dissents: int = 0, now_ms: int = 0) -> int:
         others = dict.fromkeys("bcde", VoteHistory(votes=other_votes, dissents=other_dissents))
-        return score_histories({"a": VoteHistory(votes=30, dissents=dissents), **others}, now_ms)["a"]
+        return score_histories(
+            {"a": VoteHistory(votes=30, dissents=dissents, accusers=tuple(others)), **others}, set("abcde"), now_ms
+        )["a"]
 
     assert score(3, 11) == score(3, 200) == score(6, 200, 1) == score(3, 11, now_ms=25 * DAY_MS - 1) == 0
     assert score(2, 200) == score(3, 10) == score(5, 200, 1) == score(3, 11, now_ms=25 * DAY_MS) == STRANGER
@@ -35,15 +37,20 @@ def test_a_long_honest_past_hides_no_lies_and_failures_are_no_dissent() -> None:
         honest = honest.after("good", 0)
     liar = honest
     for lesson in (["good"] * 9 + ["wrong"]) * 3:
-        liar = liar.after(lesson, 0)
-    scores = score_histories({"liar": liar, "a": honest, "b": honest, "slow": honest.after("failed", 0)}, 0)
+        liar = liar.after(lesson, 0, ["a", "b", "slow"])
+    histories = {"liar": liar, "a": honest, "b": honest, "slow": honest.after("failed", 0)}
+    scores = score_histories(histories, histories.keys(), 0)
     assert scores == {"liar": 0, "a": 10_000, "b": 10_000, "slow": 9_000}
 
 
-def test_a_third_of_the_operators_cannot_make_an_outlier_of_another() -> None:
-    others = dict.fromkeys("abcdefghijk", VoteHistory(votes=60))
+def test_only_a_majority_of_all_known_operators_makes_an_outlier_of_another() -> None:
+    def score(victim: VoteHistory) -> int:
+        awake = dict.fromkeys("abcdefg", VoteHistory(votes=60))
+        return score_histories({"victim": victim, **awake}, {"victim", *"abcdefghijk"}, 0)["victim"]
+
     victim = VoteHistory(votes=60)
     for _ in range(10):
-        victim = victim.after("wrong", 0, ["a", "b", "c"]).after("wrong", 0, ["a", "b", "d"]).after("good", 0, ["e"])
-    assert score_histories({"victim": victim, **others}, 0)["victim"] >= STRANGER
-    assert score_histories({"victim": victim.after("wrong", 0, ["a", "b", "e"]), **others}, 0)["victim"] == 0
+        victim = victim.after("wrong", 0, "abc").after("wrong", 0, "def").after("good", 0, "g")
+    assert score(victim) >= STRANGER
+    assert score(victim.after("wrong", 0, ["a", "b", "removed"])) >= STRANGER
+    assert score(victim.after("wrong", 0, "abg")) == 0

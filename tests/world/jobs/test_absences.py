@@ -234,7 +234,7 @@ def test_colluders_who_lie_only_when_they_win_get_no_honest_operator_excluded():
             await client.wait_settled(job)
             victims = members - colluders if captured[given] else set()
         (victim,) = victims
-        assert world.nodes[0].role.experience.score(victim, "wasm") == 0
+        assert world.nodes[0].role.experience.score(victim, "wasm") >= 5_000
         assert victim in {offer.operator for offer in (await client.quote(vote())).offers}
         alone = Job.builder().wasm(PROGRAM).public_input(b"").proof("trust").build()
         assert victim in {offer.operator for offer in (await client.quote(alone)).offers}

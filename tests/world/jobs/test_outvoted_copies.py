@@ -45,12 +45,16 @@ async def is_quoted(client: Client, draft: Draft) -> bool:
     return LIAR in {offer.operator for offer in (await client.quote(draft)).offers}
 
 
-def test_more_than_a_third_of_the_operators_exclude_a_liar_also_after_a_restart() -> None:
+def test_a_majority_of_the_operators_excludes_a_liar_also_after_a_restart() -> None:
     async def story(world: World) -> None:
         client, draft = world.customers[0], clocked(world)
         wrong, *right = await run_copies(client, draft, range(4))
-        await client.report_outvoted(wrong, right[:2])
-        assert await is_quoted(client, draft), "two of six operators are not more than a third"
+        await client.report_outvoted(wrong, right)
+        assert await is_quoted(client, draft), "three of six operators are no majority"
+        await world.nodes[0].kill()
+        await world.nodes[0].start()
+        await asyncio.sleep(10)
+        wrong, *right = await run_copies(client, clocked(world), [0, 3, 4])
         await client.report_outvoted(wrong, right)
         scores = dict(world.nodes[0].role.experience._known)
         await world.nodes[0].kill()
@@ -62,15 +66,16 @@ def test_more_than_a_third_of_the_operators_exclude_a_liar_also_after_a_restart(
     play(story, providers=6, members={"wrong_byte": 1})
 
 
-def test_operators_whose_offers_have_expired_count_among_the_known_ones() -> None:
+def test_operators_that_sleep_count_although_they_have_never_run_a_job() -> None:
     async def story(world: World) -> None:
+        for name in world.town.providers[4:]:
+            await world.computers[name].stop()
         client, draft = world.customers[0], clocked(world)
-        await client.run(world.draft(b"abc", "quorum 5 of 6"))
-        wrong, *right = await run_copies(client, draft, range(3))
-        with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(world.nodes[0].role.market, "list_operators", lambda now_ms: set())
-            await client.report_outvoted(wrong, right)
+        wrong, *right = await run_copies(client, draft, range(4))
+        await client.report_outvoted(wrong, right)
         assert await is_quoted(client, draft)
+        for name in world.town.providers[4:]:
+            await world.computers[name].start()
 
     play(story, providers=6)
 

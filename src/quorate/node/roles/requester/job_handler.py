@@ -364,9 +364,8 @@ class JobHandler:
         copies = [copy for copy in found if copy and caller.owns(copy.job)]
         if len(copies) < len(found):
             raise UnknownJob("one of these jobs is not yours", field="outvoted_by", fix="use ids from quorate list")
-        offering = self._requester.market.list_operators(self._node.now())
         note = self._requester.marks.note_outvoted
-        await in_turn(self._node.put, partial(note, state, copies[1:], offering, caller.identities is None))
+        await in_turn(self._node.put, partial(note, state, copies[1:], caller.identities is None))
 
     async def views(self, states: Iterable[JobState]) -> tuple[JobView, ...]:
         return tuple(await self._node.pacing.each(self.view(state, notes=False) for state in states))

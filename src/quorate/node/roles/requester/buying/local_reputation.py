@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 
 import msgspec
 
@@ -11,14 +11,12 @@ from quorate.jobs.requester.absences import is_long_vote
 from quorate.jobs.requester.state import JobState, Slot
 from quorate.jobs.requester.timeouts import overstates_time
 from quorate.market.local_reputation import GATE, Experience, Lesson, VoteHistory, is_dissent_proven, score_histories
-from quorate.market.slot_waits import caps_substitutes
 from quorate.model.job import JobCore
 from quorate.model.units import NodeId
 from quorate.node.loop.loop_turn import Turn
 from quorate.node.loop.rows import pack, unpack
 from quorate.node.node import Node
 from quorate.node.retention.expiry_index import YEAR_DAYS
-from quorate.verify.methods import method_of
 from quorate.verify.verdicts import count, vote_of
 
 ROWS = "experience"  # the table of scores
@@ -30,6 +28,8 @@ class _Saved(msgspec.Struct, frozen=True):
     kind: str
     experience: Experience
     accusers: tuple[str, ...] = ()
+    """Up to release 0.8.0: like `outvoted_by`, but their votes have set the score to 0 all the same."""
+    outvoted_by: tuple[str, ...] = ()
     """The operators that have outvoted this one, as long as they are too few to exclude it."""
 
 
@@ -50,36 +50,41 @@ class LocalReputation:
     def restore(self) -> None:
         for _, row in self._node.ports.store.scan(ROWS):
             saved = unpack(row, _Saved)
-            self._known[saved.operator, saved.kind] = saved.experience
-            self._accusers[saved.operator, saved.kind] = saved.accusers
+            self._known[saved.operator, saved.kind] = Experience() if saved.accusers else saved.experience
+            self._accusers[saved.operator, saved.kind] = saved.accusers or saved.outvoted_by
 
     def score(self, operator: str, kind: str) -> int:
         """Return the operator's score, from 0 to 10,000. An unknown operator has 5,000."""
         known = self._known.get((operator, kind))
         return known.at(self._node.ports.clock.now_ms()) if known else Experience().score
 
-    def learn(self, operator: str, kind: str, lesson: Lesson, turn: Turn, accusers: tuple[str, ...] = ()) -> None:
-        """Update the operator's score. A `wrong` result with `accusers` does not exclude it, unless it fails a job
-        before its score has recovered."""
+    def learn(self, operator: str, kind: str, lesson: Lesson, turn: Turn) -> None:
+        """Update the operator's score with something that this node or its owner has seen for itself."""
         after = self._known.get((operator, kind), Experience()).after(lesson, self._node.ports.clock.now_ms())
-        if lesson == "good" and after.score < GATE:
-            accusers = self._accusers.get((operator, kind), ())
+        self._save(operator, kind, after, () if lesson == "wrong" else self._accusers.get((operator, kind), ()), turn)
+
+    def record_dissent(self, operator: str, core: JobCore, winners: Collection[str], turn: Turn) -> None:
+        """Record that the `winners` have outvoted the operator. That changes its score only once it is proven, so that
+        colluders can neither exclude an honest operator nor get ahead of it."""
+        kind = core.program.kind
+        accusers = {*self._accusers.get((operator, kind), ()), *winners}
+        if is_dissent_proven(accusers, self._list_operators({operator, *accusers})):
+            self.learn(operator, kind, "wrong", turn)
+        else:
+            self._save(operator, kind, self._known.get((operator, kind), Experience()), tuple(sorted(accusers)), turn)
+
+    def _save(self, operator: str, kind: str, experience: Experience, accusers: tuple[str, ...], turn: Turn) -> None:
         turn.put(self._accusers, (operator, kind), accusers)
-        turn.put(self._known, (operator, kind), after)
-        turn.save(ROWS, f"{kind} {operator}".encode(), pack(_Saved(operator, kind, after, accusers)))
+        turn.put(self._known, (operator, kind), experience)
+        turn.save(ROWS, f"{kind} {operator}".encode(), pack(_Saved(operator, kind, experience, outvoted_by=accusers)))
 
     def load_scores(self, core: JobCore) -> Callable[[str], int]:
         """Return a function that gives an operator's score for this job."""
-        own = score_histories(self._load_histories(core), self._node.now()) if core.program.may_split else {}
-        # In a vote that replaces its members without limit, idle colluders get the places anyway. Requiring proof there
-        # would only keep careless liars in it.
-        method = method_of(core.proof)
-        needs_proof = caps_substitutes(core) or method.places == 1 or method.may_reexecute
+        histories = self._load_histories(core) if core.program.may_split else {}
+        own = score_histories(histories, self._list_operators(histories), self._node.now()) if histories else {}
 
         def score(operator: str) -> int:
             shared = self.score(operator, core.program.kind)
-            if needs_proof and self._accusers.get((operator, core.program.kind)):
-                shared = max(shared, GATE)
             return shared if shared < GATE else own.get(operator, shared)
 
         return score
@@ -89,9 +94,12 @@ class LocalReputation:
         core = state.value.core
         lessons = [] if core.demands.operators else _list_lessons(state, self._should_count)
         if not core.program.may_split:
+            winners = [*map(state.operator_of, state.current.tally.agreed)] if lessons and state.current.tally else []
             for operator, lesson in lessons:
-                accusers = self._list_unproven_accusers(state, operator) if lesson == "wrong" else ()
-                self.learn(operator, core.program.kind, lesson, turn, accusers)
+                if lesson == "wrong":
+                    self.record_dissent(operator, core, winners, turn)
+                else:
+                    self.learn(operator, core.program.kind, lesson, turn)
         elif lessons:
             self.record_vote(core, lessons, [operator for operator, lesson in lessons if lesson == "good"], turn)
 
@@ -106,21 +114,14 @@ class LocalReputation:
         self._node.expiry_index.use([(HISTORIES, _build_key(core))], YEAR_DAYS)
         turn.saves_side_rows = True
 
-    def list_operators(self, core: JobCore) -> set[str]:
-        """Return the operators that have a shared score, or a history with the job's requester."""
-        return {*(operator for operator, _ in self._known), *self._load_histories(core)}
+    def _list_operators(self, working: Iterable[str]) -> set[str]:
+        """Return the operators of all providers that are members, awake or not, because colluders win when few are.
 
-    def _list_unproven_accusers(self, state: JobState, operator: str) -> tuple[str, ...]:
-        """Return all who have outvoted `operator`, up to and including this job, or () if they are enough to be
-        believed. The pool includes operators that are absent now, because colluders win when it is thin."""
-        kind = state.value.core.program.kind
-        earlier = self._accusers.get((operator, kind), ())
-        if not earlier and self.score(operator, kind) < GATE:  # it is excluded already
-            return ()
-        winners = state.current.tally.agreed if state.current.tally else ()
-        accusers = {*earlier, *map(state.operator_of, winners)}
-        pool = {entry.operator for entry in state.order} | {known for known, _ in self._known}
-        return () if is_dissent_proven(len(accusers), len(pool)) else tuple(sorted(accusers))
+        A member with another role may provide too. It counts if its operator has a score, or is `working`.
+        """
+        working = {*working, *(operator for operator, _ in self._known)}
+        present = (member for member in self._node.members.all() if not member.removed_ms)
+        return {member.operator for member in present if member.role == "provider" or member.operator in working}
 
     def _should_count(self, slot: Slot, lesson: Lesson) -> bool:
         """Return whether a member's outcome affects its score. Jobs that it misses together count as one, so that a

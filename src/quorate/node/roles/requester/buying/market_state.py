@@ -201,10 +201,6 @@ class MarketState:
     def reachable(self, now_ms: Millis) -> list[Listing]:
         return [one for one in self._live(now_ms) if not self.absence(one.offer.provider)]
 
-    def list_operators(self, now_ms: Millis) -> set[str]:
-        """Return the operators that have a valid offer, even if their providers are absent."""
-        return {one.operator for one in self._book.live(now_ms, self._standing)}
-
     def newest_of(self, providers: Iterable[NodeId]) -> list[Listing]:
         """Return the newest offer of each provider, whether or not the ledger has confirmed it."""
         return [listing for provider in providers if (listing := self._book.get(provider))]

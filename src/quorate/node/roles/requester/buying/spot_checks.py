@@ -11,7 +11,7 @@ import msgspec
 from quorate.crypto.digests import digest
 from quorate.errors import InvalidField
 from quorate.jobs.requester.state import JobState
-from quorate.market.local_reputation import Lesson, is_dissent_proven
+from quorate.market.local_reputation import Lesson
 from quorate.model.responses.views import SpotMark
 from quorate.model.runs.trap import RunStatus
 from quorate.node.loop.loop_turn import Turn
@@ -79,20 +79,15 @@ class SpotMarks:
         if is_of_owner and not is_right:
             self._experience.learn(state.only_operator, state.value.core.program.kind, "wrong", turn)
 
-    def note_outvoted(
-        self, wrong: JobState, right: Sequence[JobState], offering: set[str], is_of_owner: bool, turn: Turn
-    ) -> None:
-        """Record that the `right` copies have outvoted the `wrong` one, if they are enough to be believed.
+    def note_outvoted(self, wrong: JobState, right: Sequence[JobState], is_of_owner: bool, turn: Turn) -> None:
+        """Record that the `right` copies have outvoted the `wrong` one.
 
         The node cannot compare private results, so a tenant's report affects only that tenant's own jobs.
         """
         _require_dispute(wrong, right)
         core = wrong.value.core
         winners = [state.only_operator for state in right]
-        known = {*offering, *self._experience.list_operators(core), *winners, wrong.only_operator}
-        if self._rows.load(COUNTED, wrong.job_id) or not is_dissent_proven(len(winners), len(known)):
-            return
-        if not (core.program.may_split or is_of_owner):
+        if self._rows.load(COUNTED, wrong.job_id) or not (core.program.may_split or is_of_owner):
             return
         # One dispute can expose several liars, and is still only one vote of each winner.
         fresh = [state for state in (wrong, *right) if not self._rows.load(COUNTED, state.job_id)]
@@ -102,7 +97,7 @@ class SpotMarks:
             ]
             self._experience.record_vote(core, lessons, winners, turn)
         else:
-            self._experience.learn(wrong.only_operator, core.program.kind, "wrong", turn)
+            self._experience.record_dissent(wrong.only_operator, core, winners, turn)
         for state in fresh:
             self._rows.put(COUNTED, state.job_id, b"counted")
         self._node.expiry_index.use([(COUNTED, state.job_id) for state in fresh], YEAR_DAYS)
