@@ -100,6 +100,8 @@ def _find_files(files: Iterable[Named], folders: Iterable[Named], sieve: Sieve) 
     single = [placed(named) for named in files]
     whole = [placed(named) for named in folders]
     for path, source in single:
+        if is_link(source):  # it becomes a copy unless its target is sent too
+            sieve.links[path] = with_slashes(os.readlink(source))
         yield _stat_file(path, source, "file")
     named = {path for path, _ in (*single, *whole)}
     for path, source in whole:

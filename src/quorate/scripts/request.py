@@ -90,8 +90,8 @@ class RunRequest:
     """Files with the download responses that earlier runs lacked, by path in the job."""
     seed: int | None = None
     """The seed of the random numbers that the user has named. Without one, each job gets a fresh seed."""
-    unsent_seed: str = ""
-    """For a function: the place at which its program has seeded a library's generator, which the job does not do."""
+    unsent_seeds: Mapping[str, str] = field(default_factory=dict)
+    """For a function: where its program has seeded the global generator of each package, which the job does not do."""
     allow: Collection[str] = ()
     """The weaknesses that the user accepts by name. Drafting acts on those in `SCRIPT_WORDS`."""
     takes_variables: bool = False

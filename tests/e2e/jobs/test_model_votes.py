@@ -15,7 +15,7 @@ from tests.support.programs.native import native_visible
 from quorate import Job, Quorate
 from quorate.client.drafting.voted_models import native_draft
 from quorate.crypto.digests import blob_digest
-from quorate.errors import ContradictoryOptions
+from quorate.errors import ContradictoryOptions, PolicyRefused
 from quorate.model.job import Job as SignedJob
 from quorate.model.serialization.codec import decode
 from quorate.receipt.verify import check
@@ -50,7 +50,10 @@ def test_a_model_gets_a_vote_and_its_receipt_names_it(network: Network, client: 
 
 
 def test_providers_draw_the_same_random_numbers(client: Quorate) -> None:
-    result = client.run(Job.builder().model(NOISE, np.zeros(70_000, "float32")).proof("rerun", one_in=1).build())
+    builder = Job.builder().model(NOISE, np.zeros(70_000, "float32")).proof("rerun", one_in=1)
+    with pytest.raises(PolicyRefused, match="each vote would draw the same"):
+        builder.build()
+    result = client.run(builder.allow("known-seed").build())
     assert result.check_line == "2 of 2 agree"
     assert 0.9 < result.value()["y"].std() < 1.1
 

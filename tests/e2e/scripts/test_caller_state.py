@@ -525,22 +525,44 @@ def test_an_object_of_a_library_is_left_to_the_job_only_if_both_have_the_same_st
     assert run(main, allow=["unsent-state"] if is_changed else []) == (["ab cd"], "")
 
 
-def test_a_call_fails_if_a_library_draws_from_a_seed_that_stayed_at_home(run):
+@pytest.mark.parametrize("call", ["draw()", "draw.map([0, 1])[1]"])
+def test_a_call_fails_only_if_a_library_draws_from_a_seed_that_stayed_at_home(run, call):
     source = """
-        import random, statistics
+        import random, statistics, uuid
         import quorate
         random.seed(1)
 
         @quorate.job(**OPTIONS)
-        def draw():
-            return len(statistics.NormalDist().samples(COUNT)), random.__name__
+        def draw(n=0):
+            return len(statistics.NormalDist().samples(COUNT)), uuid.uuid4().version
 
-        RESULT = draw()
-    """
-    assert run(source.replace("COUNT", "0")) == (0, "random")
-    with pytest.raises(quorate.errors.BadScript, match="the seed in line 4 of"):
+        RESULT = CALL
+    """.replace("CALL", call)
+    assert run(source.replace("COUNT", "0")) == (0, 4)
+    with pytest.raises(quorate.errors.QuorateError, match="the seed in line 4 of"):
         run(source.replace("COUNT", "2"))
-    assert run(source.replace("COUNT", "2"), allow=["unsent-state"]) == (2, "random")
+    assert run(source.replace("COUNT", "2"), allow=["unsent-state"]) == (2, 4)
+
+
+def test_a_table_is_not_sampled_without_its_seed_and_keeps_its_format(run):
+    source = """
+        import numpy as np, pandas as pd
+        import quorate
+        np.random.seed(0)
+        pd.set_option("display.precision", 2)
+
+        @quorate.job(**OPTIONS)
+        def show():
+            return pd.Series([1 / 3]).METHOD().to_string()
+
+        try:
+            RESULT = show()
+        finally:
+            pd.reset_option("display.precision")
+    """
+    assert run(source.replace("METHOD", "copy"), "native") == "0    0.33"
+    with pytest.raises(quorate.errors.BadScript, match="the seed in line 4 of"):
+        run(source.replace("[1 / 3]", "[1, 2, 3]").replace("METHOD", "sample"), "native")
 
 
 def test_a_used_value_from_the_command_line_stops_the_call(run, monkeypatch):
@@ -756,7 +778,11 @@ def test_the_job_opens_its_own_connection_where_the_module_does_so_on_first_use(
 @pytest.mark.parametrize(
     ("change", "expression", "said"),
     [
-        ("next(shop.STEPS)", "next(shop.STEPS)", r"shop\.STEPS, which your program has changed.* type generator"),
+        (
+            "next(shop.STEPS)",
+            "next(shop.STEPS)",
+            r"shop\.STEPS, which (your program has changed|differs).* type generator",
+        ),
         ("shop.DICE = iter([1])", "shop.DICE.random()", r"shop\.DICE, .* type list_iterator"),
         ("shop.FEE = (n for n in [1])", "shop.bill(1)", r"shop\.FEE, .* type generator cannot travel"),
         ("shop.SCALE = 3", "[vars(__import__('SHOP'.lower()))['scale'.upper()], shop.OLD]", "refer to it by name"),

@@ -15,7 +15,7 @@ from quorate.client.drafting.unsent_files import RunAgain
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
 from quorate.client.results.result_files import save_files
-from quorate.errors import UnsentFiles
+from quorate.errors import BadScript, UnsentFiles
 from quorate.execute.engine import Glimpse, Tail
 
 pytestmark = pytest.mark.slow
@@ -28,7 +28,7 @@ HIDDEN = "import sys\nname = sys.stdin.read()\n"
 def recorded(source, name="", runtime="python-small", **request):
     write({"job.py": HIDDEN + source})
     element, log = run_script("job.py", runtime, inputs=[name.encode()], **request)
-    origin = builder_of(RunRequest(program="job.py", **request)).build().origin
+    origin = builder_of(RunRequest(program="job.py", runtime=runtime, **request)).build().origin
     return RunRecord(origin, [element]), element, log
 
 
@@ -179,10 +179,56 @@ def test_the_guards_follow_a_folder_that_was_renamed():
     assert record.right_to_replace("history.csv", Path("history.csv")) == "no"
 
 
-def test_files_of_keys_that_a_pattern_would_have_found_are_told():
-    write({"d/passwords.txt": "2"})
-    record = recorded("import glob; glob.glob(name)", "d/*.txt")[0]
-    assert (record.unsent(), ["did not see d/passwords.txt" in line for line in record.notes()]) == ([], [True])
+@pytest.mark.parametrize("name", ["passwords.txt", ".env"])
+def test_a_listing_without_a_key_fails_unless_that_is_hidden_and_never_sends_it(name):
+    write({f"d/{name}": "2"})
+    record = recorded("import os; os.listdir(name)", "d", empty_folders=["d"])[0]
+    assert (record.unsent(), [f"did not see d/{name}" in line for line in record.notes()]) == ([], [True])
+    if name != ".env":
+        with pytest.raises(UnsentFiles, match=r"without d/passwords\.txt.*--file d/passwords\.txt"):
+            record.require_complete(pytest.fail)
+        record.accept([], skips_missing=True)
+    record.require_complete(None)
+
+
+def test_a_child_lacks_the_files_that_the_scripts_own_pattern_does_not_match():
+    write({"d/a.csv": "1", "d/b.tsv": "2"})
+    source = "import glob, subprocess; glob.glob('d/*.csv'); subprocess.run(['ls', name])"
+    record = recorded(source, "d", "native", needed="send")[0]
+    assert [each.source for each in record.unsent()] == ["d/b.tsv"]
+
+
+@pytest.mark.parametrize(("prefix", "is_missed"), [("APP_", True), ("app_", True), ("OTHER_", False)])
+def test_a_variable_is_missed_if_the_script_picks_it_from_all(prefix, is_missed, monkeypatch):
+    monkeypatch.setenv("APP_RATE", "0.5")
+    record = recorded(f"import os; [key for key in os.environ if key.upper().startswith({prefix!r}.upper())]")[0]
+    if is_missed:
+        with pytest.raises(UnsentFiles, match="reads the variable APP_RATE"):
+            record.require_complete(None)
+    else:
+        record.require_complete(None)
+
+
+@pytest.mark.parametrize(("folder", "lost"), [("'/tmp'", ["/tmp/out.csv"]), ("name", [])])
+def test_a_file_in_tmp_is_lost_if_the_script_names_that_directory(folder, lost):
+    record = recorded(f"open({folder} + '/out.csv', 'w')", "/tmp")[0]
+    assert record.list_unaccepted_losses() == lost
+    record.accept(["lost-files"], skips_missing=False)
+    assert record.list_unaccepted_losses() == []
+
+
+@pytest.mark.parametrize("runtime", ["python-small", "native"])
+@pytest.mark.parametrize("place", ["beside / 'out.txt'", "'out.txt'"])
+def test_a_script_from_elsewhere_fails_if_it_writes_beside_itself(place, runtime):
+    Path("../tools").mkdir()
+    Path("../tools/a.py").write_text(f"import pathlib; beside = pathlib.Path(__file__).parent; open({place}, 'w')")
+    origin = builder_of(RunRequest(program="../tools/a.py")).build().origin
+    record = RunRecord(origin, [run_script("../tools/a.py", runtime)[0]])
+    if "beside" in place:
+        with pytest.raises(BadScript, match="from its own directory"):
+            record.require_complete(None)
+        record.accept(["lost-files"], skips_missing=False)
+    record.require_complete(None)
 
 
 def test_out_keeps_a_copy_if_nobody_knows_what_the_program_read():

@@ -8,7 +8,7 @@ import pytest
 from tests.support.fakes.download_server import RATES, serving
 
 from quorate.client.drafting import http_fetch
-from quorate.client.drafting.http_fetch import Response, fetch, is_public
+from quorate.client.drafting.http_fetch import fetch, is_public
 from quorate.client.drafting.unsent_files import INDEX, with_downloads
 from quorate.client.local.missing_file_reruns import RunAllowance
 from quorate.client.records.draft_origin import Origin, Unsent
@@ -16,7 +16,7 @@ from quorate.client.records.network_attempts import list_attempts
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
 from quorate.errors import TooLarge, UnsentFiles
-from quorate.guest.starter import SENT_DOWNLOADS, for_socket
+from quorate.guest.starter import for_socket
 from quorate.publishing.reruns.checkouts import check_network_attempts
 from quorate.scripts.request import RunRequest
 
@@ -99,25 +99,10 @@ def test_nothing_is_fetched_on_the_word_of_the_providers_alone(server) -> None:
     assert request_for(url, f"'{url}'", fetch="anywhere").downloads[INDEX] == f"1\t1\t{url}\n".encode()
 
 
-@pytest.mark.parametrize("query", ["sig={}&page=2", "page=2&sig={}==", "{}&page=2"])
-def test_the_job_gets_no_token_of_a_redirect(query, monkeypatch) -> None:
-    def respond(url, *arguments, **options):
-        signed = f"/file?{query.format(f'swordfish%2F{len(url):016}')}"
-        head = f"HTTP/1.1 302 Found\r\nlocation: {signed.replace('%2F', '%2f')}\r\n\r\n".encode()
-        target = f"https://files.example{signed}"
-        return [Response(url, head, b"", target), Response(target, b"HTTP/1.1 200 OK\r\n\r\n", url.encode(), "")]
-
-    monkeypatch.setattr(http_fetch, "fetch", respond)
-    urls = ["https://data.example/a", "https://data.example/other"]
-    request = RunRequest(program="a.py", command_with=" ".join, fetch="internet", readers="")
-    files = with_downloads(request, "a.py", [Unsent("", url, network="url") for url in urls], "").downloads
-    assert not any(b"swordfish" in content for content in files.values())
-    rows = [line.split("\t") for line in files[INDEX].decode().splitlines()]
-    numbers = {url: number for number, _, url in reversed(rows)}
-    for url in urls:
-        target = files[f"{SENT_DOWNLOADS}/{numbers[url]}.head"].decode().split()[-1]
-        assert "page=2" in target
-        assert files[f"{SENT_DOWNLOADS}/{numbers[target]}.body"] == url.encode()
+def test_a_redirect_that_may_hold_a_token_is_announced(server) -> None:
+    notes = []
+    request_for(f"{server.url}/moved?/rates.csv?token=1", fetch="anywhere", readers="", note=notes.append)
+    assert "access token" in notes[-1]
 
 
 def test_fetching_without_a_question_pays_for_three_runs_at_most() -> None:

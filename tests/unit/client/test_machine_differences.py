@@ -7,7 +7,9 @@ import pytest
 from quorate.client.drafting.request_to_job import builder_of
 from quorate.client.records.draft_origin import Origin
 from quorate.client.records.run_record_check import RunRecord
-from quorate.errors import BadScript
+from quorate.errors import BadScript, UnsentFiles
+from quorate.model.runs.workspace import RunInput
+from quorate.model.serialization.codec import decode
 from quorate.scripts.languages.r.own_settings import warn_of_own_settings
 from quorate.scripts.languages.shell.differences import list_shell_differences
 from quorate.scripts.request import RunRequest
@@ -82,16 +84,19 @@ def test_the_own_r_is_asked_how_it_sorts(tmp_path, monkeypatch, order, sent, adv
     assert all("unlike the author's R" in note.public for note in notes)
 
 
-def test_a_script_that_follows_links_is_told_that_they_arrive_as_copies(tmp_path, monkeypatch):
+def test_a_script_that_follows_a_link_gets_it_with_its_target_or_stops(tmp_path, monkeypatch):
+    def list_links(code, *files, **options):
+        (tmp_path / "a.py").write_text(code)
+        draft = builder_of(RunRequest(program="a.py", files=["latest.csv", *files], **options)).build()
+        return [(link.path, link.target) for link in decode(draft.input, RunInput).workspace.tree.symlinks]
+
     monkeypatch.chdir(tmp_path)
     (tmp_path / "feb.csv").touch()
     (tmp_path / "latest.csv").symlink_to("feb.csv")
-    notes = []
-    request = RunRequest(program="a.py", files=["feb.csv", "latest.csv"], note=notes.append)
-    for code in ("open(path)", "path.resolve()"):
-        (tmp_path / "a.py").write_text(code)
-        builder_of(request).build()
-    assert notes == ["the symbolic link latest.csv is sent as a copy, so the job cannot tell where it points"]
+    assert list_links("open(path); Path(__file__).resolve()") == list_links("path.resolve()", needed="skip") == []
+    with pytest.raises(UnsentFiles, match=r"link latest\.csv leads.*feb\.csv"):
+        list_links("path.resolve()")
+    assert list_links("path.resolve()", "feb.csv") == [("latest.csv", "feb.csv")]
 
 
 def test_a_job_in_the_root_that_missed_an_absolute_path_is_refused(tmp_path):

@@ -206,13 +206,3 @@ def test_a_container_that_went_on_without_a_file_that_is_here_fails(log, is_lack
     assert (f"--file {RATES}" in str(record.find_logged_lack(log.encode()))) == is_lack
     record.accept([], skips_missing=True)
     assert record.find_logged_lack(log.encode()) is None
-
-
-@pytest.mark.parametrize(("suspected", "made"), [(RATES, RATES), ("data", "data/sums.csv")])
-def test_a_container_fails_if_a_file_that_its_command_names_was_neither_sent_nor_written(suspected, made):
-    origin = Origin(folder=os.getcwdb(), sent=(), read_ns=0, is_container=True, allowed=(), suspected=(suspected,))
-    record = RunRecord(origin, [Element(0, "success", 0, b"")])
-    assert f"may have gone on without {suspected}" in str(record.find_logged_lack(b""))
-    record.accept([], skips_missing=True)
-    assert record.find_logged_lack(b"") is None
-    assert RunRecord(origin, [Element(0, "success", 0, b"", files={made: b""})]).find_logged_lack(b"") is None

@@ -27,7 +27,7 @@ from quorate.client.drafting.containers import container_start
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.each.file_drafts import describe_files
 from quorate.client.formatting import run_endings
-from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused, UnreadableFile, UserError
+from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused, UnreadableFile, UnsentFiles, UserError
 from quorate.execute.containers.packing import oci_archive
 from quorate.execute.containers.task import entry_version
 from quorate.execute.determinism.pinning import GLIBC_MIN
@@ -341,17 +341,36 @@ def test_a_note_names_the_index_beside_each_input_with_options_that_send_it(
         Path(f"{folder}{number}.bam").touch()
         Path(f"{folder}{number}.{index}").touch()
     files = describe_files([f"{folder}{number}.bam" for number in range(count)])
-    assert f"{folder}0.{index}" not in list_sent()
+    assert f"{folder}0.{index}" not in list_sent(skip_missing=True)
     assert capfd.readouterr().err.partition("to send that, pass ")[2].partition("\n")[0] == advice
     if advice:
+        with pytest.raises(UnsentFiles, match="may look beside its input"):
+            list_sent()
         options = {name: tuple(re.findall(rf"--{name} ([^ ,]+)", advice)) for name in ("file", "dir")}
         assert {"run.sh", f"{folder}0.bam", f"{folder}0.{index}"} <= list_sent(**options)
         assert "to send that" not in capfd.readouterr().err
 
 
-def test_the_origin_has_the_unsent_files_that_the_shell_names() -> None:
+@pytest.mark.parametrize(
+    ("code", "is_silent"),
+    [
+        ("[ -e lines ] && echo found", True),
+        ("if ! test -s './lines'; then echo none; fi", True),
+        ("echo new >> lines", True),
+        ("echo new | tee -a lines", True),
+        ("cat lines 2>/dev/null || echo none", True),
+        ("cat lines", False),
+        ("echo new > lines; cp /etc/hosts lines", False),
+        ("[ -e absent ] || echo new >> absent 2>/dev/null", False),
+    ],
+)
+def test_a_job_stops_if_its_shell_would_go_on_without_a_file_in_silence(code: str, is_silent: bool) -> None:
     Path("tool.tar").write_bytes(oci_archive([layer(entry("bin/sh"))], {"config": {}}))
-    assert drafted("sh", "-c", "[ -e lines ] && echo found").origin.suspected == ("lines",)
+    if is_silent:
+        with pytest.raises(UnsentFiles, match=r"names lines.*--file lines.*skip.missing"):
+            drafted("sh", "-c", code)
+        assert drafted("sh", "-c", code, file=("lines",)).origin.sent == ("lines",)
+    assert drafted("sh", "-c", code, skip_missing=is_silent).origin.sent == ()
 
 
 def test_a_file_that_the_image_has_needs_no_note(capfd: pytest.CaptureFixture[str]) -> None:

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from quorate import errors
 from quorate.cli.jobs import run_summary
 from quorate.cli.jobs.batch_commands import try_writing_index
-from quorate.cli.jobs.job_draft import draft_request, refuse_pending_input, request_of, with_options
+from quorate.cli.jobs.job_draft import draft_request, request_of, with_options
 from quorate.cli.jobs.named_files import find_overlap, list_module_inputs, refuse_withheld
 from quorate.cli.jobs.result_output import Destination, destination, ended, saved_as_data
 from quorate.cli.jobs.sweep_options import find_runs, require_consent
@@ -141,7 +141,6 @@ def _build_request(runs: Sequence[EachRun], words: Sequence[str], options: JobOp
     if not request.container and (is_other or is_contract(Path(program))):
         message = f"--{option} runs scripts, WebAssembly commands and containers, and {program} is none of these"
         raise errors.InvalidField(message, field=option, fix="check the program's name, or run it in a loop")
-    refuse_pending_input(request)
     if any(request.inputs):
         message = f"the runs of --{option} cannot share standard input"
         raise errors.ContradictoryOptions(message, field=option, fix="pass that input with --file, or add < /dev/null")

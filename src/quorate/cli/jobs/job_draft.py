@@ -26,7 +26,6 @@ from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import QUORUM, AskedLimits
 from quorate.client.drafting.large_inputs import find_data
 from quorate.client.drafting.request_to_job import RunRequest, builder_of, is_function, is_model
-from quorate.client.records.draft_origin import PENDING_INPUT_FIX
 from quorate.client.results.array_elements import lines_of
 from quorate.environments.version_options import suggest_earlier_date
 from quorate.errors import ContradictoryOptions, InvalidField, UserError, WrongArguments
@@ -40,6 +39,7 @@ from quorate.publishing.project_record import find_recorded_inputs
 from quorate.publishing.recipes import DEFAULTS, Purpose, make_recipe, name_limits
 from quorate.publishing.saved_command import SavedCommand
 from quorate.scripts.named_limits import require_amount, require_amounts, require_milliseconds
+from quorate.scripts.steps.job_step import is_step
 from quorate.verify.confirmation.state import CONFIRM
 from quorate.verify.methods import OWN, choose_proof, method_named
 
@@ -233,18 +233,11 @@ def request_of(options: JobOptions, words: Sequence[str], purpose: Purpose = "jo
         inputs=_inputs(options),
         is_input_pending=options.input is None and options.array is None and standard_input.is_pending(),
     )
-    if purpose != "job":
-        refuse_pending_input(request)
+    # A script's record shows whether it reads. A container without input is right, as it is in Docker without `-i`.
+    if request.is_input_pending and not (request.container or is_step(program, arguments)):
+        fix = f"add --input - to wait for the data, or < {os.devnull} to run without it"
+        raise InvalidField("standard input is an open pipe without data", field="input", fix=fix)
     return request
-
-
-def refuse_pending_input(request: RunRequest | None) -> None:
-    """Raise InvalidField if the program may go without input that arrives later, and nothing would show that.
-
-    The record of a Python script shows it. A container that gets no input is right, as it is in Docker without `-i`.
-    """
-    if request and request.is_input_pending and not (request.container or Path(request.program).suffix == ".py"):
-        raise InvalidField("standard input is an open pipe without data", field="input", fix=PENDING_INPUT_FIX)
 
 
 def _describe_command(options: JobOptions, program: str = "", arguments: Sequence[str] = ()) -> SavedCommand:

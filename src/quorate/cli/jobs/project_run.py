@@ -105,7 +105,8 @@ def run_in_project(
     require_honoured(mode, applied)  # the saved options may conflict with each other, or with typed ones
     if is_saved and options.input is None and options.array is None:
         standard_input.refuse_unread("a saved command does not read it")
-        options = dataclasses.replace(options, input=Path(os.devnull))
+        if not standard_input.is_pending():  # otherwise the run must show that no step wants it
+            options = dataclasses.replace(options, input=Path(os.devnull))
     words = (typed_path(used.program) if is_saved else used.program, *used.arguments)
     require_script(words[0], words[1:])
     return bundle_making.run_project(

@@ -310,17 +310,13 @@ def submit(
     if runner:
         return runner.submit(options, words, key, output)
     with holding_notes():
-        from quorate.cli.jobs.job_draft import refuse_pending_input
-
         if is_chain:
             from quorate.cli.jobs.chain_commands import ChainCommand, explaining_saved_state
 
             with explaining_saved_state(words):
                 draft = draft_in_mode(mode, options, words, output)
-            refuse_pending_input(draft.request)
             return ChainCommand(draft, words, options, batch_options.force, output).submit()
         draft = draft_in_mode(mode, options, words, output)
-        refuse_pending_input(draft.request)
         if draft.copies:
             from quorate.cli.jobs.confirmed_job import start_confirmed
 

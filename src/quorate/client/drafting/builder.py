@@ -33,7 +33,7 @@ from quorate.client.script_variants import ScriptVariants
 from quorate.client.unset import UNSET, drop_unset
 from quorate.crypto.data_sealing import uses_of
 from quorate.crypto.digests import blob_digest
-from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused
+from quorate.errors import ContradictoryOptions, Fix, InvalidField, Options, PolicyRefused
 from quorate.execute.functions.task import function_program
 from quorate.execute.kinds import kind_of
 from quorate.market.slot_waits import TRANSFER_MS
@@ -41,6 +41,7 @@ from quorate.model import job as model
 from quorate.model.contracts.contract_call import CALL_OUTCOME
 from quorate.model.contracts.stark import PROVE_MS
 from quorate.model.demands import (
+    KNOWN_SEED,
     Demands,
     Proof,
     ProofMethod,
@@ -918,6 +919,9 @@ class Builder:
     def _model_vote(self, proof: Proof) -> ModelVote | None:
         if self._model is None or method_of(proof).places == 1:
             return None
+        if self._model.outline.is_random and KNOWN_SEED not in self._rest.get("demands", NO_DEMANDS).allow:
+            fix = Fix("omit ", Options("proof"), ", or accept that with ", Options(allow=[KNOWN_SEED]))
+            raise PolicyRefused("the model draws random numbers, and each vote would draw the same", fix=fix)
         has_named_clock = "transfer_ms" in self._timeouts or "expires_in_ms" in self._rest
         return ModelVote(has_named_clock, 0 if self._limits or self._asked else NATIVE_MODEL_BYTES)
 

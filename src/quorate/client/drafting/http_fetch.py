@@ -10,7 +10,7 @@ import re
 import socket
 import ssl
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from functools import partial
 from typing import Any, NamedTuple
 from urllib.parse import quote, urljoin, urlsplit
@@ -28,8 +28,6 @@ CONNECT_SECONDS_MAX = 10.0
 _HEADERS = {"User-Agent": "quorate", "Accept": "*/*", "Connection": "close"}
 _REDIRECTS = (301, 302, 303, 307, 308)
 _DROPPED_HEADERS = ("set-cookie", "set-cookie2", "connection", "keep-alive", "transfer-encoding", "content-length")
-_TOKEN = re.compile(r"(?<=[?&=])[^?&=]{16,}+(?=&|$|=+(?:&|$))")
-"""Matches the values in a query that are long enough to be an access token."""
 _NAT64 = ipaddress.IPv6Network("64:ff9b::/96")
 _FIX = f"{SEND_DOWNLOAD}, or accept the result with --allow {NO_NETWORK}"
 
@@ -58,32 +56,6 @@ def fetch(url: str, bytes_max: int, *, allows_private: bool) -> list[Response]:
         if not target:
             return responses
     raise UnsentFiles(f"{url} redirects more than {REDIRECTS_MAX} times", fix=_FIX)
-
-
-def withhold_tokens(responses: Sequence[Response], number: int) -> list[Response]:
-    """Replace the long values that a server has put into the queries of its redirects.
-
-    A signed URL may grant more than the one file, and providers and the readers of a bundle would see it. The job needs
-    only some URL that leads to the response, which `number` makes differ from those of other downloads.
-    """
-    asked = responses[0].url
-    tokens = [one for each in responses[1:] for one in _TOKEN.findall(f"?{urlsplit(each.url).query}")]
-    tokens = sorted({token for token in tokens if token not in asked}, key=lambda token: (-len(token), token))
-
-    def withhold(text: str) -> str:
-        for place, token in enumerate(tokens):
-            text = text.replace(token, f"withheld-{number}-{place}")
-        return text
-
-    withheld = []
-    for url, head, body, location in responses:
-        lines = head.decode("latin-1").split("\r\n")
-        if location and tokens:  # the server's own spelling of the token may differ
-            lines = [f"Location: {location}" if line.lower().startswith("location:") else line for line in lines]
-        withheld.append(
-            Response(withhold(url), withhold("\r\n".join(lines)).encode("latin-1"), body, withhold(location))
-        )
-    return withheld
 
 
 def is_public(text: str) -> bool:

@@ -33,7 +33,7 @@ from quorate.client.drafting.script_runtimes import (
     refuse_native_options,
 )
 from quorate.client.drafting.seeds import choose_seed, refuse_seed, with_fresh_seed
-from quorate.client.drafting.shell_commands import find_suspected_inputs
+from quorate.client.drafting.shell_commands import check_unsent_in_shell
 from quorate.client.drafting.unsent_files import origin_of, send_unsent
 from quorate.client.records.draft_origin import PulledImage
 from quorate.client.script_variants import Choices, ScriptVariants
@@ -168,8 +168,7 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
             named_variables=runnable.named_variables,
         )
         if request.container and not request.is_uploaded:
-            suspected = find_suspected_inputs(request, workspace, sent, runnable.is_in_image)
-            origin = msgspec.structs.replace(origin, suspected=() if request.is_of_old_batch else suspected)
+            check_unsent_in_shell(request, workspace, sent, runnable.is_in_image)
         is_call = any(step.kind == "function" for step in runnable.steps)
         builder.drafted(origin, partial(send_unsent, request, workspace, script, is_function=is_call), lanes, request)
     if request.cores is not None:
@@ -283,7 +282,7 @@ def prepare_model(request: RunRequest) -> ModelStart:
         request.program, request.inputs[0], one_in=request.one_in, companions=files, memory_bytes=memory_bytes
     )
     if start.outline.is_random:
-        request.note("the model draws random numbers: only --proof quorum checks it, and each job then draws the same")
+        request.note("the model draws random numbers, so no second run can check it")
     return start
 
 

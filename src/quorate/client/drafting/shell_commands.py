@@ -2,8 +2,8 @@
 
 Only the files that are words of the command itself are sent, so a name inside `sh -c` or inside a script would make the
 job fail after it has been paid for. Without an index such as `reads.bam.bai`, a tool may even succeed with another
-result. The search is a heuristic, and therefore never decides what is sent. Such a file may also be an old result,
-which only the run shows (`RunRecord.find_logged_lack`).
+result. The search is a heuristic, and therefore never decides what is sent. It stops the job where the log would not
+show the lack. Any other such file may be an old result, and gets a note.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from itertools import pairwise, takewhile
 from pathlib import Path
 
+from quorate.errors import Fix, Options, UnsentFiles
 from quorate.files.file_formatting import quote_words, some
 from quorate.files.operating_system import normal_path
 from quorate.files.user_notes import ImportantNote
@@ -39,14 +40,19 @@ _TAKE_SCRIPTS = ("--rcfile", "--init-file", "--load", "--require", "-L", "-r")
 _SCRIPT = re.compile(r"(?i)[^\s;(]+\.(sh|bash|csh|py|r|jl|js|pl|rb|m)")
 _SHEBANG = re.compile(rb"#![^\n]*[/ ](%s)\b" % "|".join(SHELLS).encode())
 _SUFFIX = re.compile(r"\.\w+")
+_SILENT_USE = re.compile(r"(?:>>|\btee\s+(?:-a|--append)\s|(?:\[|\btest)\s+(?:!\s+)?-[defrsxL]\s)\s*([^\s;|&]+)")
+"""Matches the file to which shell code appends, or for which it tests."""
+_HIDES_ERRORS = re.compile(r"(2|&)>\s*/dev/null|/dev/null\s+2>&1")
+_INDEX_SUFFIXES = (".bai", ".crai", ".csi", ".dict", ".fai", ".gzi", ".idx", ".tbi")
 _CREATES = re.compile(r"(?:>|\s-o\s|\s--?out(?:put)?[\s=]) *([^\s;|&]+)|\bmkdir ([^\n;|&]+)")
 
 
-def find_suspected_inputs(
+def check_unsent_in_shell(
     request: RunRequest, workspace: Workspace, sent: Collection[str], is_in_image: Callable[[str], bool]
-) -> tuple[str, ...]:
-    """Return the local paths that are neither `sent` nor in the image, and that the container's shell code names or
-    that lie beside an input and are named after it. Print a note on them, so that the user need not pay in vain."""
+) -> None:
+    """Print a note if the container's shell code names local files or directories that are neither among the `sent`
+    paths nor in the image, or if such files lie beside an input and are named after it. Raises UnsentFiles if
+    the run would go on without one of them in silence."""
     command = [workspace.name, *request.arguments]
     text = _collect_shell_code(command, workspace)
     unsent = [path for path in _list_unsent(text, sent) if not is_in_image(path)]
@@ -55,20 +61,34 @@ def find_suspected_inputs(
     present = set(sent)
     found = set(_find_companions(inputs, text)).difference(inputs, unsent)
     companions = sorted(path for path in found if placed(path)[0] not in present and not is_in_image(path))
+    silent = [] if request.needed == "skip" or request.is_of_old_batch else _list_silent_uses(text, unsent, companions)
+    present.update(folder.as_posix() for path in sent for folder in Path(path).parents)
+    silent = [path for path in silent if placed(path)[0] not in present and not is_in_image(path)]
+    unsent = list(dict.fromkeys([*unsent, *(path for path in silent if path not in companions)]))
     causes = []
     if unsent:
         causes.append(f"the shell command names {some(unsent, 3)}")
     if companions:
         causes.append(f"the program may look beside its input for {some(companions, 3)}")
     if not causes:
-        return ()
+        return
     fix = "add what it needs to the job's files or folders"
     if request.command_with:
         # With --file or --dir, the files that are words of the command are no longer sent unless they are listed too.
         named = [word for word in words if word in request.files]
         fix = _advise_on_options([*unsent, *companions], named, is_each=bool(request.each_files))
-    request.note(ImportantNote(f"{', and '.join(causes)}, which the job does not have; to send that, {fix}"))
-    return *unsent, *companions
+    message = f"{', and '.join(causes)}, which the job does not have"
+    if silent:
+        raise UnsentFiles(message, fix=Fix(f"to send that, {fix}; to run without it, add ", Options("skip_missing")))
+    request.note(ImportantNote(f"{message}; to send that, {fix}"))
+
+
+def _list_silent_uses(text: str, unsent: Sequence[str], companions: Sequence[str]) -> list[str]:
+    """Return the local paths whose absence would change the result without a line in the log."""
+    used = (normal_path(word.strip("\"'")) for word in _SILENT_USE.findall(text))
+    paths = [path for path in used if os.path.exists(path) and not (os.path.isabs(path) or path.startswith("."))]
+    paths += unsent if _HIDES_ERRORS.search(text) else ()
+    return paths + [path for path in companions if path.endswith(_INDEX_SUFFIXES)]
 
 
 def _advise_on_options(unsent: Sequence[str], named: Sequence[str], *, is_each: bool) -> str:

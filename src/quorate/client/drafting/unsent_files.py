@@ -22,6 +22,7 @@ from quorate.environments.projects.project_files import ProjectFiles
 from quorate.errors import UnsentFiles
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
+from quorate.files.user_notes import ImportantNote
 from quorate.guest.starter import SENT_DOWNLOADS
 from quorate.model.demands import KNOWN_SEED, NO_NETWORK
 from quorate.model.job import INPUT_BYTES_MAX
@@ -81,7 +82,7 @@ def origin_of(request: RunRequest, workspace: Workspace, steps: Sequence[JobStep
         module_folders=tuple(map(os.fsencode, above)),
         seed="" if request.seed is None else str(request.seed),
         seed_kind=_classify_seed(request),
-        unsent_seed=request.unsent_seed,
+        unsent_seeds=request.unsent_seeds,
         is_input_pending=request.is_input_pending,
         skips_missing=request.needed == "skip",
         sites=tuple(map(os.fsencode, _find_sites(request, steps[0]))) if steps else (),
@@ -259,7 +260,7 @@ def _list_fetched(downloads: Mapping[str, bytes]) -> list[str]:
 
 
 def _fetch_all(request: RunRequest, urls: Sequence[str]) -> dict[str, bytes]:
-    from quorate.client.drafting.http_fetch import fetch, withhold_tokens  # ssl and http.client are slow to import
+    from quorate.client.drafting.http_fetch import fetch  # ssl and http.client are slow to import
 
     files = {INDEX: b"", **request.downloads}
     for url in urls:
@@ -273,7 +274,9 @@ def _fetch_all(request: RunRequest, urls: Sequence[str]) -> dict[str, bytes]:
                 fix="download them, and use `quorate data add`",
             )
         responses = fetch(url, room, allows_private=request.fetch == "anywhere")
-        responses = withhold_tokens(responses, len(fetched))
+        if any("?" in response.url for response in responses[1:]):
+            message = f"{some([url])} redirects to a URL with a query, which may contain an access token"
+            request.note(ImportantNote(f"{message}; providers and the readers of a bundle see that URL"))
         last = len(fetched) + len(responses)
         for number, response in enumerate(responses, len(fetched) + 1):
             files[INDEX] += f"{number}\t{last}\t{response.url}\n".encode()

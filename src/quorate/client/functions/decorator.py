@@ -378,7 +378,7 @@ class JobFunction(Generic[P, R]):
         excerpt, state = self._cut_with_state(classes)
         origin = self._origin
         text = excerpt.text
-        unsent_seed = self._check_settings(excerpt)
+        unsent_seeds = self._check_settings(excerpt)
         package = inspect.unwrap(self._function).__globals__.get("__package__") or ""
         values = {**excerpt.values, "__package__": package}
         if state:
@@ -388,7 +388,7 @@ class JobFunction(Generic[P, R]):
         script = Script(origin.name, text.encode(), origin.folder, self._name, package, origin.text.encode(), needs)
 
         def builder_for(some: Sequence[bytes], options: FunctionOptions) -> Builder:
-            request = dataclasses.replace(options.request("function.py", some, self._note), unsent_seed=unsent_seed)
+            request = dataclasses.replace(options.request("function.py", some, self._note), unsent_seeds=unsent_seeds)
             runnable = python_runnable(request, script)
             files = (*runnable.files, RunFile(PACKAGES + FUNCTION, packed))
             return options.applied(builder_of(request, runnable._replace(name=self._name, files=files)))
@@ -399,17 +399,17 @@ class JobFunction(Generic[P, R]):
         draws = None if is_map else self._first_draws[self._options.here]
         return FunctionCalls(calls, self._options, classes.class_named, draws)
 
-    def _check_settings(self, excerpt: Excerpt) -> str:
-        """Refuse the settings of libraries that the job would lack. Return the place of a seed that it may not need."""
-        unsent_seed = ""
-        for line, is_doubtful in excerpt.settings:
+    def _check_settings(self, excerpt: Excerpt) -> dict[str, str]:
+        """Refuse the settings of libraries that the job would lack, and return `RunRequest.unsent_seeds`."""
+        unsent_seeds = {}
+        for line, generator in excerpt.settings:
             place = f"line {line} of {self._origin.name}"
-            if is_doubtful:
-                unsent_seed = place
+            if generator:
+                unsent_seeds[generator] = place
             else:
                 message = f"the setting in {place} does not reach the job"
                 self._require_allowance(message, f"repeat that line inside {self._name}")
-        return unsent_seed
+        return unsent_seeds
 
     def _cut_with_state(self, classes: OwnClasses) -> tuple[Excerpt, bytes]:
         """Return the function's source, and the changes that the program has made to the modules that are sent with it.

@@ -6,10 +6,11 @@ from typing import NamedTuple
 
 
 class Setting(NamedTuple):
-    """A line that configures a library. It `is_doubtful` if it is a seed, and only the run shows whether it matters."""
+    """A line that configures a library. If it seeds the global `generator` of that package, the run shows whether that
+    matters."""
 
     line: int
-    is_doubtful: bool
+    generator: str = ""
 
 
 class Excerpt(NamedTuple):

@@ -17,15 +17,35 @@ from quorate.client.functions.excerpt import Setting
 
 _SETTER = re.compile(r"(manual_)?seed|set(_\w+|err|context|locale)?")
 _OF_THE_PROCESS = frozenset({"sys", "os", "gc", "logging", "warnings", "multiprocessing", "socket", "signal", "tqdm"})
+_OF_FORMATS = re.compile(r"display\.|printoptions")
+_WATCHED_GENERATORS = ("random", "numpy")
 _WITHOUT_EFFECT = re.compile(
-    r"(?i)thread|log(g|_?level)|verbos|warn|backend|progress|display|printoptions|chained_assignment|cache|api_?key"
+    r"(?i)thread|log(g|_?level)|verbos|warn|backend|progress|chained_assignment|cache|api_?key"
     r"|seterr(?!.*raise)|setlocale.*''"
 )
 """Matches settings for messages, speed or the network. Without them, a function returns the same or fails."""
 
 
+def list_format_settings(tree: ast.Module, sent: Sequence[ast.stmt], names: Mapping[str, Any]) -> list[ast.stmt]:
+    """Return the statements that set how a library in use writes its values as text. They hold no key, and are sent."""
+    unsent = _list_unsent(tree, sent, names)
+    return [node for node, _, is_used in unsent if is_used and _OF_FORMATS.search(_name_setting(node))]
+
+
 def list_settings(tree: ast.Module, sent: Sequence[ast.stmt], names: Mapping[str, Any]) -> Iterator[Setting]:
-    """Yield the settings that the module has made so far, and that the `sent` code lacks. `names` are its globals."""
+    """Yield the settings that may change the result, and that the `sent` code lacks. `names` are its globals."""
+    nodes = [node for statement in sent for node in ast.walk(statement)]
+    for node, library, is_used in _list_unsent(tree, sent, names):
+        if _name_setting(node).endswith("seed") and library in _WATCHED_GENERATORS:
+            yield Setting(node.lineno, "" if _draws_from(library, nodes, names) else library)
+        elif is_used and not (library in _OF_THE_PROCESS or _WITHOUT_EFFECT.search(ast.unparse(node))):
+            yield Setting(node.lineno)
+
+
+def _list_unsent(
+    tree: ast.Module, sent: Sequence[ast.stmt], names: Mapping[str, Any]
+) -> Iterator[tuple[ast.stmt, str, bool]]:
+    """Yield each setting that the module has made so far, its library, and whether the `sent` code imports that."""
     libraries = dict(_list_imports(tree))
     nodes = [node for statement in sent for node in ast.walk(statement)]
     used = {library for statement in sent for _, library in _list_imports(statement)} - list_own_modules().keys()
@@ -36,12 +56,8 @@ def list_settings(tree: ast.Module, sent: Sequence[ast.stmt], names: Mapping[str
         name = re.split(r"\W", setting)[0]
         is_assigned = any(isinstance(one, ast.Name) and one.id == name for one in _list_targets(tree))
         library = libraries.get(name) or (None if is_assigned else libraries.get("*"))
-        if library not in used:
-            continue
-        if setting.endswith("seed"):
-            yield Setting(node.lineno, is_doubtful=not _draws_from(library, nodes, names))
-        elif not (library in _OF_THE_PROCESS or _WITHOUT_EFFECT.search(ast.unparse(node))):
-            yield Setting(node.lineno, is_doubtful=False)
+        if library:
+            yield node, library, library in used
 
 
 def _list_imports(tree: ast.AST) -> Iterator[tuple[str, str]]:

@@ -21,7 +21,7 @@ from typing import Any, NamedTuple
 
 from quorate.client.functions.caller_state.object_graph import ObjectGraph
 from quorate.client.functions.excerpt import Excerpt
-from quorate.client.functions.library_settings import list_settings
+from quorate.client.functions.library_settings import list_format_settings, list_settings
 from quorate.errors import InvalidField
 from quorate.guest.values import NoPlainValue, pack
 
@@ -123,6 +123,8 @@ class _Cutter:
         self._take(node, self._function)
         imports = sorted({self._include_class(*pair, node) for pair in classes.items()})
         imports += [self._include_further(value) for value in further]
+        for setting in list_format_settings(self._tree, self._taken, self._function.__globals__):
+            self._take(setting, self._function)
         self._refuse_shared_objects()
         future = [each for each in self._module if isinstance(each, ast.ImportFrom) and each.module == "__future__"]
         text = _lay_out([*future, *sorted(self._taken, key=_place)], self._origin.text)

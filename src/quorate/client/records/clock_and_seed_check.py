@@ -33,8 +33,9 @@ def require_sound_run(
         raise error
     if "secret" in recorded and origin.seed_kind == "derived":
         raise describe_known_seed("the script drew secret random numbers", origin.script)
-    if "random" in recorded and origin.unsent_seed and UNSENT_STATE not in origin.list_allowed():
-        message = f"the function drew random numbers, but the seed in {origin.unsent_seed} does not reach the job"
+    unsent = [place for package, place in origin.unsent_seeds.items() if package in recorded.get("random", ())]
+    if unsent and UNSENT_STATE not in origin.list_allowed():
+        message = f"the function drew random numbers, but the seed in {unsent[0]} does not reach the job"
         raise BadScript(message, fix=f"repeat that line inside the function, or pass allow=[{UNSENT_STATE!r}]")
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import shlex
 from collections.abc import Callable, Mapping, Sequence
 from typing import Literal, NamedTuple, TypeAlias
@@ -14,7 +13,6 @@ from quorate.model.demands import C_LOCALE, LOST_FILES, MISSING_PACKAGES, NO_NET
 
 ORIGIN_BYTES_MAX = 2**25
 ARGUMENTS_CHARACTERS_MAX = 1_000
-PENDING_INPUT_FIX = f"add --input - to wait for the data, or < {os.devnull} to run without it"
 SeedKind: TypeAlias = Literal["known", "derived", "fresh"]
 """fresh: secret. derived: others can compute it, so a run that draws secrets fails. known: the user allows that."""
 
@@ -65,8 +63,8 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
     skips_missing: bool = False
     seed: str = ""
     seed_kind: SeedKind = "known"
-    unsent_seed: str = ""
-    """See `RunRequest.unsent_seed`."""
+    unsent_seeds: Mapping[str, str] = {}
+    """See `RunRequest.unsent_seeds`."""
     is_input_pending: bool = False
     """See `RunRequest.is_input_pending`."""
     is_trial: bool = False  # unused, but stored origins have it
@@ -95,8 +93,6 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
     image: PulledImage | None = None
     """The container's image, if it came from a registry."""
     is_container: bool = False
-    suspected: tuple[str, ...] = ()
-    """For a container: the unsent local paths that its shell code names, or that lie beside an input as its index."""
     named_variables: Mapping[str, str] = {}
     """The values that a container's variables had up to release 0.8.0, where they differ now. They name the job."""
     chain: str = ""

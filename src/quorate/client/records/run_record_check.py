@@ -27,7 +27,7 @@ from quorate.client.records.clock_and_seed_check import (
     list_notes,
     require_sound_run,
 )
-from quorate.client.records.draft_origin import PENDING_INPUT_FIX, OnUnsent, Origin, Unsent
+from quorate.client.records.draft_origin import OnUnsent, Origin, Unsent
 from quorate.client.records.network_attempts import describe_attempts, list_attempts, stored_result_error
 from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import FileContent, LargeContent, list_contents
@@ -79,6 +79,7 @@ LOGGED_FILES_MAX = 200
 _DATABASE = b"SQLite format 3\0"  # the first bytes of an SQLite file
 _ALWAYS_SOUGHT = re.compile(r"(^|/)(__pycache__/|(matplotlibrc|matplotlib-config|\.Rprofile|\.Renviron[^/]*)$)")
 """Matches the files that Python, matplotlib and R look for on their own."""
+_NAMES_TMP = re.compile(r"(?<![\w./])/tmp\b|gettempdir|TMPDIR")
 _TEMPORARY = re.compile(r"(\.\./)*tmp/(tmp[a-z0-9_]{8}|[a-z0-9_]{8}$)")
 """Matches the paths that `tempfile` makes up, and the file with which it tests its directory."""
 NEVER_LACKED = re.compile(f"{_ALWAYS_SOUGHT.pattern}|^{_TEMPORARY.pattern}|^$")
@@ -184,7 +185,9 @@ class RunRecord:
         later = ", which quorate result takes too" if self._can_accept_later() and not is_project else ""
         acceptance = Fix("accept the simulated clock with ", Options(allow=[SIMULATED_CLOCK]), later)
         require_sound_run(self._texts, self._origin, self._parts, acceptance)
+        self._require_listed_secrets()
         self._require_own_paths()
+        self._require_own_folder()
         self._require_locales()
         if on_unsent and (names := self._list_unopened()) and all(part.ok for part in self._parts):
             on_unsent([Unsent("", name, tool="unopened") for name in names])
@@ -317,9 +320,32 @@ class RunRecord:
 
     def _require_input(self) -> None:
         """Raise BadScript if the script has found its input empty, where it would have waited for the user's pipe."""
-        if self._origin and self._origin.is_input_pending and "input" in self._texts:
+        origin = self._origin
+        if origin and origin.is_input_pending and "input" in self._texts and not origin.skips_missing:
             message = "the script reads standard input, which was an open pipe without data when the job was sent"
-            raise BadScript(message, field=self._origin.script, fix=PENDING_INPUT_FIX)
+            fix = f"start it again with its data in a file, or with < {os.devnull}; or {self._describe_acceptance()}"
+            raise BadScript(message, field=origin.script, fix=fix)
+
+    def _require_own_folder(self) -> None:
+        """Raise BadScript if a script from another directory may have written beside itself. In the job it lies in the
+        working directory, so that file would arrive in the wrong place."""
+        origin = self._origin
+        if origin and origin.script_folder and "absolute_write" in self._texts and not self._allows(LOST_FILES):
+            message = (
+                "the script uses __file__ and writes by an absolute path, but a job has it in the working directory"
+            )
+            way = "start it from its own directory or one above; or accept the files in this one with "
+            raise BadScript(message, field=origin.script, fix=Fix(way, Options(allow=[LOST_FILES])))
+
+    def _require_listed_secrets(self) -> None:
+        """Raise UnsentFiles if a listing has lacked a file because that looks like a key. Only the user may name such
+        a file. Programs commonly pass over hidden files and the directories of tools, so those get a note."""
+        if self._origin and self._origin.allowed is not None and not self._origin.skips_missing:
+            files = {relative_path(name, self._folder) for name in self._sieve.list_secret_files()}
+            if names := sorted(name for name in files if not os.path.basename(name).startswith(".")):
+                message = f"{self._origin.script} listed a directory without {some(names)}, which may hold a secret"
+                fix = f"start it again with {self._describe_sending(names, '--file for each')}"
+                raise UnsentFiles(message, fix=f"{fix}, or {self._describe_acceptance()}")
 
     def _require_locales(self) -> None:
         """Raise BadScript if the script has named a locale. No machine would accept that name and go on with C."""
@@ -336,12 +362,20 @@ class RunRecord:
         origin = self._origin
         if not origin or self._allows(UNSENT_VARIABLES):
             return
-        if not (names := sorted({*self._of("variables")}.intersection(origin.unsent_variables))):
+        sought = {*self._of("variables")}
+        if "all_variables" in self._texts:
+            sought.update(filter(self._may_pick_variable, origin.unsent_variables))
+        if not (names := sorted(sought.intersection(origin.unsent_variables))):
             return
         if on_unsent is None:
             fix = Fix("start it again with ", Options(env=names), f", or {self._describe_acceptance(UNSENT_VARIABLES)}")
             raise describe_unsent(origin.script, names, fix)
         on_unsent([Unsent("", name, is_variable=True) for name in names])
+
+    def _may_pick_variable(self, name: str) -> bool:
+        """Return whether code that lists all variables quotes this name, or a prefix of it such as `APP_`."""
+        prefixes = [name, *(name[: found.end()] for found in re.finditer("_", name))]
+        return any(re.search(rf"""(?i)["']\^?{re.escape(prefix)}["']""", self._own_code) for prefix in prefixes)
 
     def _require_files(self, on_unsent: OnUnsent | None) -> None:
         if not (unsent := self.unsent()):
@@ -358,24 +392,21 @@ class RunRecord:
         raise UnsentFiles(message, fix=f"start it again with {options}, or {self._describe_acceptance()}")
 
     def find_logged_lack(self, log: bytes, *, is_stored: bool = True) -> UnsentFiles | None:
-        """Return the error for a container that has succeeded, although it lacked a file which is here. Only a script
-        has a record of what it looked for, so this goes by the log, and by the suspected paths that were no results.
-        `quorate result` can accept only a result that `is_stored`."""
+        """Return the error for a container that has succeeded, although its log says that it did not find a file
+        which is here. Only a script has a record of what it looked for. `quorate result` can accept only a result that
+        `is_stored`."""
         origin = self._origin
         if not (origin and origin.is_container and origin.folder) or origin.skips_missing:
             return None
         if not all(part.ok for part in self._parts):
             return None
         found = self._found_here(origin, [(name, "globbed") for name in _list_logged_names(log)])
-        logged = sorted({one.source for one in islice(found, FILES_MAX)})
-        made = {place for path in self._made for place in (Path(name_of(path)), *Path(name_of(path)).parents)}
-        if not (sources := logged or [path for path in origin.suspected if Path(path) not in made]):
+        if not (sources := sorted({one.source for one in islice(found, FILES_MAX)})):
             return None
         options = self._describe_sending(sources, "--dir .")
         acceptance = self._describe_acceptance() if is_stored else "add --skip-missing"
         fix = f"start it again with {options}, and --file for each other input; or {acceptance}"
-        cause = "the program's log says that it lacked" if logged else "the program may have gone on without"
-        return UnsentFiles(f"{cause} {some(sources)}, which was not sent", fix=fix)
+        return UnsentFiles(f"the program's log says that it lacked {some(sources)}, which was not sent", fix=fix)
 
     def _describe_sending(self, sources: Sequence[str], for_many: str) -> str:
         kinds = ("--dir" if os.path.isdir(os.path.join(self._folder, source)) else "--file" for source in sources)
@@ -438,10 +469,6 @@ class RunRecord:
             lines.append(
                 f"the script removed or renamed {some(removed)}, in the job only; on this machine that is not done"
             )
-        if "scanned" in self._texts and (others := self._unscanned()):
-            message = f"a library listed a directory that was missing {some(others)}"
-            public = "the script listed a directory in which the author has files that the job did not"
-            lines.append(ReaderNote(f"{message}; if that matters, add --file or --dir", public))
         if left := self.describe_temporary_files():
             lines.append(left)
         if unlisted := self.unlisted():
@@ -597,7 +624,16 @@ class RunRecord:
 
     def list_unaccepted_losses(self) -> list[str]:
         """Return what the runs have left and their results cannot contain, unless the user has accepted that."""
-        return [] if self._allows(LOST_FILES) else [name for part in self._parts for name in list_lost(part)]
+        if self._allows(LOST_FILES):
+            return []
+        return [*(name for part in self._parts for name in list_lost(part)), *self._list_own_temporary_files()]
+
+    def _list_own_temporary_files(self) -> list[str]:
+        """Return the files that were left in /tmp, if the user has named that. Libraries leave their caches there."""
+        origin, left = self._origin, self._of("left")
+        if not left or origin is None or origin.allowed is None:
+            return []
+        return left if _NAMES_TMP.search(f"{origin.arguments}\n{self._own_code}") else []
 
     def accepts_lost_state(self) -> bool:
         """Return whether a chain may lose a part of its state, as one may that 0.8.0 or an earlier release began."""
@@ -621,15 +657,11 @@ class RunRecord:
     def _of(self, name: str) -> list[str]:
         return [text for text in self._texts.get(name, ()) if text and "\0" not in text and not is_remote_path(text)]
 
-    def _unscanned(self) -> list[str]:
-        if self._origin is None or not self._origin.folder or self._origin.skips_missing:
-            return []
-        found = self._found_here(self._origin, [(pattern, "globbed") for pattern in self._of("scanned")])
-        return sorted({one.source for one in islice(found, FILES_MAX) if one.path not in self._made})
-
     def _sought(self) -> list[tuple[str, str]]:
         patterns = [(glob.escape(path), "missing") for path in self._of("missing")]
         patterns += [(pattern, name) for name in ("listed", "globbed", "files") for pattern in self._of(name)]
+        if self._origin and self._origin.allowed is not None:  # earlier releases have accepted such results
+            patterns += [(pattern, "globbed") for pattern in self._of("scanned")]  # by a library or another program
         patterns += [(glob.escape(path), "folders") for path in self._of("folders")]
         for stem in map(glob.escape, self._of("modules")):
             patterns += [(f"{stem}.py", "globbed"), (f"{stem}/**/*.py", "globbed")]

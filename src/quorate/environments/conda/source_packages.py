@@ -25,7 +25,7 @@ from quorate.environments.conda.r_versions import UnmetInstalled, without_unused
 from quorate.environments.conda.requirement import R_BASE, Requirement, r_requirement
 from quorate.environments.conda.summary import format_day
 from quorate.environments.failed_builds import build_unless_failed, has_failed
-from quorate.environments.version_options import NEAREST, UnmetPin
+from quorate.environments.version_options import NEAREST, Mismatch, UnmetPin
 from quorate.errors import Fix, MissingPackage, UserError
 from quorate.execute.native.editions import NEWEST_EDITION
 from quorate.execute.native.engine import NativeScripts
@@ -337,7 +337,8 @@ class SourcePackages:
             yield VersionNote(message, f"R packages are left out: {some(names)}", tuple(names[5:]))
         from_git = (found for _, found in sorted(self._found.items()) if "/" in found.archive.reference)
         if partial_sources := [found.archive.package for found in from_git if found.has_submodules]:
-            yield VersionNote(f"the job builds {some(partial_sources)} without the submodules of its git repository")
+            cause = f"the job builds {some(partial_sources)} without the submodules of its git repository"
+            yield Mismatch(cause, "install a release of it from a repository, and record that")
         if day := self._day:
             unpinned = (found for name, found in sorted(self._found.items()) if not self._sources[name].version)
             if later := [f"{one.archive.package} {one.archive.version}" for one in unpinned if one.published > day]:
@@ -355,14 +356,11 @@ class SourcePackages:
                 used = ORIGIN_TITLES[found.archive.place] if found else "conda-forge"
                 groups.setdefault((used, source.recorded), []).append(source.package)
                 causes[source.package] = found.detour if found else source.recorded
-                if source.addresses and not source.is_binding:
-                    causes[source.package] += (
-                        "; if that is a mirror of CRAN, add its address to QUORATE_PUBLIC_PACKAGES"
-                    )
         for (used, _), names in groups.items():
             # The text that a bundle records omits the cause, which may contain an internal URL.
             public = f"{used} replaces the repository that is recorded for {some(names)}"
-            yield VersionNote(f"{public}: {causes[names[0]]}", public, tuple(names[5:]))
+            fix = "if that is a mirror of CRAN, add its address to QUORATE_PUBLIC_PACKAGES"
+            yield Mismatch(f"{public}: {causes[names[0]]}", fix, public, tuple(names[5:]))
 
 
 def find_package_name(source: SourceRequest) -> str:

@@ -118,6 +118,10 @@ def _prepare(settings: "dict[str, Any]", steps: "list[dict[str, Any]]") -> "Any"
 
 
 def _run(settings: "dict[str, Any]") -> None:
+    if not IS_NATIVE and settings["main"] != ("quorate.calling",):
+        for name in ("read", "readall", "readinto"):
+            _watch_input(sys.stdin.buffer.raw, name)  # type: ignore[union-attr]
+        _watch_input(os, "read")
     try:
         for name in settings["mentioned"]:
             if name in sys.modules:  # the runtime has imported it beforehand
@@ -152,21 +156,20 @@ def run_file(path: str) -> None:
         source = file.read()
     code = compile(source, path, "exec", dont_inherit=True)  # it may import a codec, or unicodedata
     open_imports()
-    _watch_input(sys.stdin.buffer.raw)  # type: ignore[union-attr]
     exec(code, names)
 
 
-def _watch_input(file: "Any") -> None:
-    """Record whether the script finds its standard input empty. At home, it might have waited for data."""
+def _watch_input(owner: "Any", name: str) -> None:
+    """Record whether the script reaches the end of its input. Natively, the shim does that for all processes."""
+    original = getattr(owner, name)
 
-    def read(*buffer: "Any") -> "Any":
-        del file.readinto, file.readall
-        found = file.readinto(*buffer) if buffer else file.readall()
-        if not found:
+    def read(*arguments: "Any") -> "Any":
+        found = original(*arguments)
+        if not found and (owner is not os or arguments[0] == 0):
             note("input")
         return found
 
-    file.readinto = file.readall = read
+    setattr(owner, name, read)
 
 
 def note(name: str, text: str = "") -> None:

@@ -41,6 +41,8 @@ def replay(patterns: "list[str]") -> None:
             _add_pattern("listed", part("listed_patterns").from_shell(text))
         elif name == "E":
             _replay_listing_of_r(*text.split("\n", 2))
+        elif name == "H":
+            _add("input", "")
         elif name == "T":
             _add("clock", "")
         elif name == "O":  # `own_time.c` explains this kind and the last
@@ -104,7 +106,7 @@ def _replay_shim(kind: str, place: str, patterns: "list[str]") -> None:
 
 def _patterns_in(folder: str, patterns: "list[str]") -> "list[str]":
     """A library lists a whole folder to match a pattern. The script may have others that no text shows, so all
-    files there with the same suffix count as needed. The client only names the rest."""
+    files there with the same suffix count as needed. The client asks for the rest."""
     found = []
     for pattern in patterns:
         whole = os.path.normpath(os.path.join(FOLDER, pattern))

@@ -157,11 +157,13 @@ def written(place: str) -> None:
 
 
 def opened(path: "Any", mode: "Any", flags: int) -> None:
-    if path in (0, "/dev/stdin"):
+    if not IS_NATIVE and path in (0, "/dev/stdin"):
         note("input")
     place = placed(path)
     if not place:
         return
+    if place[0] == "/" and flags & (os.O_WRONLY | os.O_RDWR) and not is_of_system(place):
+        note("absolute_write")
     module = callers()[1] if IS_NATIVE and mode is None else ""  # who has called os.open
     if module == "shutil":  # rmtree's names start at a descriptor, which the event does not tell
         return

@@ -12,7 +12,7 @@ import sys
 from functools import cache, partial
 from types import CellType, FunctionType
 
-from . import generator_rewrite, note, record, scheduler, unseeded_random
+from . import generator_rewrite, scheduler, unseeded_random
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -36,8 +36,7 @@ def switch(other: Memory | None) -> None:
     other = other or MAIN
     if other is not scheduler.memory:
         # `unseeded_random` looks at its generators when the run ends, and then sees only those of the main process.
-        if "random" not in record and any(state() != first for state, first in unseeded_random._unseeded.items()):
-            note("random")
+        unseeded_random._look()
         scheduler.memory.values = {key: read() for key, (read, _) in _places.items()}
         for key, value in other.values.items():
             _places[key][1](value)

@@ -16,8 +16,9 @@ GENERATORS_MAX = 64
 _adapted: "set[str]" = set()
 _unseeded: "dict[Any, Any]" = {}
 """For each generator without a seed: the function that reads its state, and the state with which it began."""
-_global_states: "list[Any]" = []
-"""The functions that read the states of the generators behind `random.random` and `numpy.random.random`."""
+_global_states: "dict[Any, str]" = {}
+"""The functions that read the states of the generators behind `random.random` and `numpy.random.random`, with the name
+of their package. The record has that name."""
 _BETWEEN = ("random", "secrets", "uuid", __name__)
 CLOCK_SEED_MIN = 10**6
 CLOCK_SEED_AGE_S = 2
@@ -51,13 +52,15 @@ def watch_global_generators() -> None:
 def _settle(state: "Any") -> None:
     first = _unseeded.pop(state, None)
     if first and first != state():
-        note("random")
+        note("random", _global_states.get(state, ""))
 
 
 @atexit.register
 def _look() -> None:
-    if any(state() != first for state, first in list(_unseeded.items())):
-        note("random")
+    for state, first in list(_unseeded.items()):
+        package = _global_states.get(state, "")
+        if package not in record.get("random", ()) and state() != first:
+            note("random", package)
 
 
 def watch_workers(connection: "Any") -> None:
@@ -155,7 +158,7 @@ def _adapt_global(module: "Any", state: "Any", set_state: str) -> None:
         if seed is None:
             _watch(state)
 
-    _global_states.append(state)
+    _global_states[state] = module.__name__.partition(".")[0]
     _watch(state)
     for name in ("seed", set_state):
         _after(module, name, seeded, lambda *_: _settle(state))

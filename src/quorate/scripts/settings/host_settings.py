@@ -17,7 +17,7 @@ from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from quorate.errors import BadScript, InvalidField
+from quorate.errors import BadScript, Fix, InvalidField, Options, UnsentFiles
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import JobFolders
 from quorate.files.user_notes import ReaderNote
@@ -42,7 +42,7 @@ _HAS_DEADLINE = (
 )
 _MEETS_TIMEOUTS = rb"except .*Timeout|signal\.(alarm|setitimer)\(|\.(join|wait)\((timeout ?= ?)?\d"
 _SEEDS_FROM_MACHINE = rb"(?m)^[^#\n]*\b(seed|Random(State)?|default_rng)\([^#\n]*\b(time|now|getpid)\(\)"
-_FOLLOWS_LINKS = rb"\.resolve\(|realpath|samefile|is_symlink|islink|readlink"
+_FOLLOWS_LINKS = rb"(?<!__file__\))\.resolve\(|realpath\((?!__file__)|samefile|is_symlink|islink|readlink"
 _SUBTRACTS = r"[\w)\]] ?- ?(?!(\w+\.)?timedelta)[a-zA-Z_]"  # a subtraction, except of a timedelta
 _ASKS_THE_MACHINE = (
     rb"platform\.(node|uname|platform|processor|release)\(|os\.(uname|getlogin)|getuser\(|gethostname|psutil\."
@@ -110,8 +110,7 @@ def world_parts(
     contents = {file.path: file.content for file in files}
     is_secret = request.public or request.anonymous
     _warn_of_simulation(request, code, is_native=is_native)
-    if re.search(_FOLLOWS_LINKS, code) and (links := _list_links(request)):
-        request.note(f"the symbolic link {some(links)} is sent as a copy, so the job cannot tell where it points")
+    _require_links(request, code)
     parts = _native_parts(request, code, is_secret) if is_native else _zone_part(request, code, is_secret)
     if not is_native and re.search(_MAY_FORMAT_TIMES, code):
         parts["time_patterns"] = None  # it must follow the zone part, whose strftime it wraps
@@ -138,8 +137,20 @@ def world_parts(
     return parts
 
 
-def _list_links(request: RunRequest) -> list[str]:
-    return [path for path, source in request.sources.items() if os.path.islink(source) and path not in request.symlinks]
+def _require_links(request: RunRequest, code: bytes) -> None:
+    """Raise UnsentFiles if the code may ask where an input leads, and would get a copy of a link that can be sent.
+
+    A link that leads out of the working directory describes this machine, so a copy is as right.
+    """
+    if request.needed == "skip" or request.is_of_old_batch or not re.search(_FOLLOWS_LINKS, code):
+        return
+    for path, source in request.sources.items():
+        is_copied = os.path.islink(source) and path not in request.symlinks and not os.path.isabs(os.readlink(source))
+        if request.has_tree and is_copied and source.resolve().is_relative_to(Path.cwd()):
+            target = os.path.relpath(source.resolve())
+            message = f"the script may ask where the link {some([path])} leads, but the job would have a copy"
+            fix = Fix("add ", Options(file=[target]), ", or accept the copy with ", Options("skip_missing"))
+            raise UnsentFiles(message, fix=fix)
 
 
 def with_seed_part(parts: Mapping[str, object], seed: int) -> dict[str, object]:

@@ -557,7 +557,11 @@ class StateChanges:
             self._table[number] = "unsent", None, message
         if built is None or not self._unsendable.isdisjoint(range(number, len(self._table))):
             self._unsendable.add(number)
-        if self._table[number][0] == "unsent" and self._is_replaceable(value, is_doubted=is_doubted):
+        is_sent = self._table[number][0] != "unsent"
+        if not is_sent and self._is_replaceable(value, is_doubted=is_doubted):
+            self._numbers[id(value)] = self._describe_own(value, path, number)
+        elif not is_sent and self._allows_unsent:
+            self.notes.append(f"{_name(path)} cannot travel, so the job uses its own, as you have allowed")
             self._numbers[id(value)] = self._describe_own(value, path, number)
         elif is_doubted:
             self._numbers[id(value)] = self._describe_doubted(value, path, number)
@@ -566,13 +570,14 @@ class StateChanges:
     def _is_replaceable(self, value: Any, *, is_doubted: bool) -> bool:
         """Return whether the job may use its own object in place of one that cannot be sent, however they differ."""
         is_unseeded = _is_random_generator(value) and not self._is_seeded.get(id(value))
-        return self._allows_unsent or _is_log(value) or (is_doubted and (is_unseeded or type(value) in _LOCKS))
+        return _is_log(value) or (is_doubted and (is_unseeded or type(value) in _LOCKS))
 
     def _describe_doubted(self, value: Any, path: ObjectPath, number: int) -> int:
         """Let the job use its own object if that is equal to the value, and otherwise what `number` describes."""
         is_sent = self._table[number][0] != "unsent"
         details = (self._refer(path), b"" if is_sent else digest_of(value), number if is_sent else None)
-        wrapper = self._add("equal", details, self._table[number][2])
+        message = self._table[number][2].replace("which your program has changed", "which differs from the job's own")
+        wrapper = self._add("equal", details, message)
         self._unsendable.update([wrapper] if number in self._unsendable else [])
         return wrapper
 

@@ -10,6 +10,8 @@
    sought in vain, perhaps only to test for it; N, a host that a process tried to reach; C, a program that was denied a
    socket for a connection; and K, the language of a process that has failed after it was denied the network.
 
+   H says that a process has found the job's standard input empty.
+
    A client may try a port of the loopback network before its server is ready. So U has "PORT KIND TEXT", an entry that
    counts unless a process has listened on that port, and A has each such port. */
 #include "shim.h"

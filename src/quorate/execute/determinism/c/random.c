@@ -91,8 +91,15 @@ EXPORT unsigned _ZNSt13random_device9_M_getvalEv(void *device) {
     return draw_key(NUMBERS).words[0];
 }
 
+/* The job's standard input is its only sealed file. Whichever process has inherited or opened it, its start and its
+   end are the same only if it is empty. */
+static bool is_empty_input(int file) {
+    long seals = KERNEL(fcntl, file, F_GET_SEALS);
+    return seals > 0 && seals & F_SEAL_WRITE && KERNEL(lseek, file, 0, SEEK_CUR) == 0;
+}
+
 /* files.c opens the random devices for writing only. So a read of one fails, wherever the descriptor has gone, and
-   other reads cost no further system call. */
+   reads that give bytes cost no further system call. */
 static ssize_t pinned_read(int file, void *target, size_t size) {
     struct stat status;
     int before;
@@ -101,6 +108,8 @@ static ssize_t pinned_read(int file, void *target, size_t size) {
     NEXT(pthread_setcanceltype)(before, NULL);
     if (result == -EBADF && !KERNEL(fstat, file, &status) && status.st_rdev == makedev(1, 9))
         return getrandom(target, size, 0);
+    if (result == 0 && size && is_empty_input(file))
+        append('H', "");
     return with_errno(result);
 }
 

@@ -12,7 +12,7 @@ from quorate.environments.conda.interpreter_needs import InterpreterNeeds
 from quorate.environments.conda.project import CondaProject
 from quorate.environments.conda.r_description import OPTIONAL_MARK, SourceRequest
 from quorate.environments.conda.requirement import R_BASE, Need, Requirement, disagree, r_requirement
-from quorate.environments.version_options import VersionOptions
+from quorate.environments.version_options import Mismatch, VersionOptions
 from quorate.errors import QuorateError, UserError
 from quorate.files.file_formatting import some
 from quorate.files.user_notes import VersionNote
@@ -173,7 +173,8 @@ class RNeeds(InterpreterNeeds):
         for name, spec in self.sources.items():
             if spec.reference and not spec.version and name in versions:
                 message = f"the code would install {spec.package} from {ORIGIN_TITLES[spec.origin]}"
-                yield VersionNote(f"{message}, but the job has {versions[name]} from conda-forge")
+                fix = "record it with renv::snapshot(), or name it under Remotes: in a file DESCRIPTION"
+                yield Mismatch(f"{message}, but the job has {versions[name]} from conda-forge", fix)
 
 
 def _is_pinned(requirements: Sequence[Requirement]) -> bool:
