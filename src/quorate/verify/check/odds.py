@@ -1,0 +1,62 @@
+"""Bounds the wrong results among any `DISTRUST_RESULTS` consecutive results of one user.
+
+**Assumptions.** The program is repeatable, fewer than half of the pool collude, and nobody knows an order before the
+lead has committed. The colluders may choose who sleeps, who leads, and which jobs run out of time or budget.
+
+**Proof.** No majority is wrong, so a wrong result is the claim of a colluding lead, and stands by the order. Call such
+a claim a *gamble*, and take the gambles in the order of their commitments. One is *won* if the *free* colluders alone
+can confirm it, and otherwise *lost*. A colluder is free until it has lost one.
+
+No result that rests on a colluder after its loss is released. That result waits for the lost gamble to end. By
+induction the gamble is not accepted, so the colluder is distrusted in all open checks, and in all that begin within the
+window. Each wrong result is therefore a won gamble of a free colluder. With u free colluders, a gamble is won with a
+chance of at most `bound_win`, whatever happened before. So their number is at most a sum of geometric variables, one
+for each u.
+
+A gamble that the user cancels before anybody has contradicted it is the exception, because its lead is free afterwards.
+Each adds at most the chance of one win to the mean.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import cache
+from math import inf, prod
+from typing import NamedTuple
+
+from quorate.verify.check.counting import COPIES
+
+
+class Odds(NamedTuple):
+    """Upper bounds of the mean number of wrong results, of the chance of any, and of that chance for a single job."""
+
+    mean: float
+    of_any: float
+    of_one_job: float
+
+
+def compute_odds(weights: Iterable[int], colluders: int, copies: int = COPIES) -> Odds:
+    """Return the odds in a pool whose operators have these weights, whichever of them the `colluders` are."""
+    ranked = tuple(sorted(weights, reverse=True))
+    if 2 * colluders >= len(ranked):
+        return Odds(inf, 1.0, 1.0)
+    wins = [bound_win(ranked, free, copies) for free in range(1, colluders + 1)]
+    return Odds(sum(win / (1 - win) for win in wins), 1 - prod(1 - win for win in wins), max(wins, default=0.0))
+
+
+def bound_win(ranked: tuple[int, ...], free: int, copies: int) -> float:
+    """Return the highest chance that one of `free` colluders leads, and the order lets the rest confirm it.
+
+    `ranked` has the weights, the highest first. The exact chance depends on who has been drawn. So this assumes at each
+    place that the remaining accomplices are the heaviest operators, and the remaining others the lightest.
+    """
+
+    @cache
+    def win(accomplices: int, others: int, margin: int) -> float:
+        if margin == 0 or accomplices < margin:
+            return float(margin == 0)
+        own, other = sum(ranked[:accomplices]), sum(ranked[len(ranked) - others :])
+        after_other = win(accomplices, others - 1, margin + 1) if others else 0.0
+        return (own * win(accomplices - 1, others, margin - 1) + other * after_other) / (own + other)
+
+    return win(free - 1, len(ranked) - free, copies - 1)
