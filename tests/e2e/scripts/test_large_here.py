@@ -86,9 +86,10 @@ def test_the_results_are_saved_although_their_bundle_fails(monkeypatch: pytest.M
         raise InvalidField("no bundle was written", field="bundle")
 
     monkeypatch.setattr(ProjectBundleMaker, "publish_run", refuse)
-    write({"job.py": CHANGES_A_BYTE})
+    write({"job.py": f"{CHANGES_A_BYTE}\nopen('other.txt', 'w')"})
     code = main(["run", "job.py", "--file", "big.bin", "--out", ".", "--bundle", "study.zip"])
-    assert (code, read_first_byte()) == (exit_code(InvalidField("")), 1)
+    assert (code, read_first_byte()) == (exit_code(InvalidField("")), 0), "the next try needs the same input"
+    assert Path("other.txt").exists()
 
 
 def test_sigterm_removes_the_files_of_a_run() -> None:

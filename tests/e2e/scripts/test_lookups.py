@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 from tests.support.commands import quorate
+from tests.support.programs.native import native_visible
 from tests.support.programs.runtimes import runtimes_visible
 from tests.support.programs.scripts import run_script, write
 
@@ -28,7 +29,7 @@ HIDDEN = "import sys\nname = sys.stdin.read()\n"
 def recorded(source, name="", runtime="python-small", **request):
     write({"job.py": HIDDEN + source})
     element, log = run_script("job.py", runtime, inputs=[name.encode()], **request)
-    origin = builder_of(RunRequest(program="job.py", runtime=runtime, **request)).build().origin
+    origin = builder_of(RunRequest(program="job.py", **request)).build().origin
     return RunRecord(origin, [element]), element, log
 
 
@@ -185,7 +186,7 @@ def test_a_listing_without_a_key_fails_unless_that_is_hidden_and_never_sends_it(
     record = recorded("import os; os.listdir(name)", "d", empty_folders=["d"])[0]
     assert (record.unsent(), [f"did not see d/{name}" in line for line in record.notes()]) == ([], [True])
     if name != ".env":
-        with pytest.raises(UnsentFiles, match=r"without d/passwords\.txt.*--file d/passwords\.txt"):
+        with pytest.raises(UnsentFiles, match=r"without d/passwords\.txt.*--file d/passwords\.txt, or add --skip"):
             record.require_complete(pytest.fail)
         record.accept([], skips_missing=True)
     record.require_complete(None)
@@ -194,7 +195,8 @@ def test_a_listing_without_a_key_fails_unless_that_is_hidden_and_never_sends_it(
 def test_a_child_lacks_the_files_that_the_scripts_own_pattern_does_not_match():
     write({"d/a.csv": "1", "d/b.tsv": "2"})
     source = "import glob, subprocess; glob.glob('d/*.csv'); subprocess.run(['ls', name])"
-    record = recorded(source, "d", "native", needed="send")[0]
+    with native_visible():
+        record = recorded(source, "d", "native", needed="send")[0]
     assert [each.source for each in record.unsent()] == ["d/b.tsv"]
 
 

@@ -54,7 +54,7 @@ def test_a_log_grows_with_each_run_and_shrinks_with_each_undo(typed, run):
         assert Path("log.csv").read_text() == left
         (file,) = json.loads(typed("undo --json").out)["files"]
         assert (file["place"], Path(file["newer"]).read_text()) == ("log.csv", left)
-    assert "change to the directory" in " ".join(typed("undo", is_refused=True).err.split())
+    assert "type quorate undo there" in " ".join(typed("undo", is_refused=True).err.split())
     assert Path("log.csv").read_text() == "0"
 
 

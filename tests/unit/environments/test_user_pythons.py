@@ -143,9 +143,9 @@ def test_the_sites_are_those_from_which_python_imports(monkeypatch, is_activated
     done = subprocess.run(
         [prefix / "bin/python", "-c", "import sys; print(*sys.path, sep='\\n')"], capture_output=True, text=True
     )
-    sites = [Path(line) for line in done.stdout.splitlines() if line.endswith("-packages")]
+    sites = [Path(line).resolve() for line in done.stdout.splitlines() if line.endswith("-packages")]
     found = environments(Path.cwd())[0]
-    assert [folder for folder in found.folders if folder.name.endswith("-packages")] == sites
+    assert [folder.resolve() for folder in found.folders if folder.name.endswith("-packages")] == sites
     assert found.place_of("rates") == (Path(user_site, "rates.py") if is_open else None)
 
 

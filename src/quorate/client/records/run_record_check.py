@@ -167,8 +167,10 @@ class RunRecord:
     def require_complete(self, on_unsent: OnUnsent | None) -> None:
         """Raise UnsentFiles if the job lacked something that the user has not accepted. If `on_unsent` is given, it
         handles what another run could have. Raise BadScript for problems with the clock, the seed or paths."""
-        self._refuse_windows_paths()
-        self._require_input()
+        # A run with a handler may be local, and `quorate result` would then show another job.
+        skipping = "add --skip-missing" if on_unsent else self._describe_acceptance()
+        self._refuse_windows_paths(skipping)
+        self._require_input(skipping)
         self._require_variables(on_unsent)  # first, because a variable may name the files
         self._require_files(on_unsent)  # before the network, because a script may download only what it does not find
         if on_unsent and (tools := self.lacked_tools()):
@@ -185,7 +187,7 @@ class RunRecord:
         later = ", which quorate result takes too" if self._can_accept_later() and not is_project else ""
         acceptance = Fix("accept the simulated clock with ", Options(allow=[SIMULATED_CLOCK]), later)
         require_sound_run(self._texts, self._origin, self._parts, acceptance)
-        self._require_listed_secrets()
+        self._require_listed_secrets(skipping)
         self._require_own_paths()
         self._require_own_folder()
         self._require_locales()
@@ -287,7 +289,7 @@ class RunRecord:
     def _list_packages(self) -> set[str]:
         return set(self._origin.packages or ()) if self._origin else set()
 
-    def _refuse_windows_paths(self) -> None:
+    def _refuse_windows_paths(self, skipping: str) -> None:
         """Raise BadScript if the script has used a path that leads to files on Windows, but to none in the job."""
         origin = self._origin
         if not IS_WINDOWS or not origin or not origin.folder or origin.skips_missing:
@@ -295,7 +297,7 @@ class RunRecord:
         sought = (text for kind in ("missing", "globbed", "listed") for text in self._texts.get(kind, ()))
         if remote := sorted(filter(is_remote_path, sought)):  # these cannot be looked up, so they may exist
             message = f"the script looked for {some(remote)}, but a job has no network shares or devices"
-            fix = f"copy the files into this directory and write their paths with /, or {self._describe_acceptance()}"
+            fix = f"copy the files into this directory and write their paths with /, or {skipping}"
             raise BadScript(message, field=origin.script, fix=fix)
         for pattern in map(_relative, (*self._of("globbed"), *self._of("listed"))):
             if "\\" in pattern and any(glob.iglob(pattern, root_dir=self._folder, recursive=True)):
@@ -318,12 +320,12 @@ class RunRecord:
             )
             raise BadScript(message, field=origin.script, fix="use a relative path, or add --runtime native")
 
-    def _require_input(self) -> None:
+    def _require_input(self, skipping: str) -> None:
         """Raise BadScript if the script has found its input empty, where it would have waited for the user's pipe."""
         origin = self._origin
         if origin and origin.is_input_pending and "input" in self._texts and not origin.skips_missing:
             message = "the script reads standard input, which was an open pipe without data when the job was sent"
-            fix = f"start it again with its data in a file, or with < {os.devnull}; or {self._describe_acceptance()}"
+            fix = f"start it again with its data in a file, or with < {os.devnull}; or {skipping}"
             raise BadScript(message, field=origin.script, fix=fix)
 
     def _require_own_folder(self) -> None:
@@ -337,7 +339,7 @@ class RunRecord:
             way = "start it from its own directory or one above; or accept the files in this one with "
             raise BadScript(message, field=origin.script, fix=Fix(way, Options(allow=[LOST_FILES])))
 
-    def _require_listed_secrets(self) -> None:
+    def _require_listed_secrets(self, skipping: str) -> None:
         """Raise UnsentFiles if a listing has lacked a file because that looks like a key. Only the user may name such
         a file. Programs commonly pass over hidden files and the directories of tools, so those get a note."""
         if self._origin and self._origin.allowed is not None and not self._origin.skips_missing:
@@ -345,7 +347,7 @@ class RunRecord:
             if names := sorted(name for name in files if not os.path.basename(name).startswith(".")):
                 message = f"{self._origin.script} listed a directory without {some(names)}, which may hold a secret"
                 fix = f"start it again with {self._describe_sending(names, '--file for each')}"
-                raise UnsentFiles(message, fix=f"{fix}, or {self._describe_acceptance()}")
+                raise UnsentFiles(message, fix=f"{fix}, or {skipping}")
 
     def _require_locales(self) -> None:
         """Raise BadScript if the script has named a locale. No machine would accept that name and go on with C."""
