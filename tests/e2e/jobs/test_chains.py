@@ -185,12 +185,13 @@ def test_among_several_chains_the_one_that_loses_its_state_is_named(typed, place
     assert [Path(f"elements/{name}/steps").exists() for name in "ab"] == [True, False]
 
 
-def test_a_script_stops_at_a_checkpoint_in_tmp_but_not_at_one_that_its_last_segment_leaves(typed):
+def test_a_script_stops_at_a_checkpoint_in_tmp_and_saves_the_rest_if_its_last_segment_leaves_one(typed):
     write({"first.py": COUNT.replace('"first.txt"', '"/tmp/first.txt"')})
     write({"last.py": COUNT.replace("sys.exit(", "step == last and open('/tmp/last.txt', 'w').close()\nsys.exit(")})
-    for name, error in (("first", errors.JobFailed), ("last", None)):
+    for name, error in (("first", errors.JobFailed), ("last", errors.InvalidField)):
         shown = typed(f"run --here {CHAIN} --out ../{name} --file last.txt {name}.py last.txt", error).err
         assert shown.count(f"left /tmp/{name}.txt") == 1
+    assert Path("../last/step.txt").read_text() == "3"
 
 
 def test_a_chain_stops_if_a_segment_looks_for_a_file_that_no_vote_has_passed_on(typed):
