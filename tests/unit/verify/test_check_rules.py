@@ -13,7 +13,7 @@ from quorate.verify.check import user_checks
 from quorate.verify.check.asking import choose_operators
 from quorate.verify.check.counting import Check, Claim, find_prefix, judge
 from quorate.verify.check.odds import compute_odds
-from quorate.verify.check.user_checks import DISTRUST_RESULTS, UserChecks
+from quorate.verify.check.user_checks import DISTRUST_CHECKS, UserChecks
 
 POOL = "abcdefghijkl"
 CLAIMS = {"+": Claim(b"one"), "-": Claim(b"other"), "t": Claim(b"timeout", is_cut_short=True)}
@@ -48,6 +48,8 @@ def begun(*checks):
         ("+.....+++++", {}, None),
         ("+.....++++++", {}, "majority"),
         ("-+++++++", {}, "majority"),
+        ("+ttttttt++++", {}, "scattered"),
+        ("+..ttttttttt", {}, None),
         ("+12345", {}, None),
         ("+123456", {}, "scattered"),
         ("+++", {"distrusted": frozenset("a")}, None),
@@ -71,19 +73,20 @@ def test_an_operator_has_one_claim_and_a_stranger_none():
 
 
 @pytest.mark.parametrize(
-    ("marks", "asleep", "expected", "is_patient", "asked"),
+    ("marks", "asleep", "expected", "pace", "asked"),
     [
-        ("+", "", "", False, "bc"),
-        ("+", "", "bc", False, ""),
-        ("+", "b", "", False, "cde"),
-        ("+", "b", "", True, "c"),
-        ("+", "bcdef", "", False, "ghijkl"),
-        ("++-", "", "d", False, "efgh"),
+        ("+", "", "", "prompt", "bc"),
+        ("+", "", "bc", "prompt", ""),
+        ("+", "b", "", "prompt", "cde"),
+        ("+", "b", "", "patient", "c"),
+        ("+++", "", "", "urgent", "defg"),
+        ("+", "bcdef", "", "prompt", "ghijkl"),
+        ("++-", "", "d", "prompt", "efgh"),
     ],
 )
-def test_no_more_operators_are_asked_than_the_verdict_needs(marks, asleep, expected, is_patient, asked):
+def test_no_more_operators_are_asked_than_the_verdict_needs(marks, asleep, expected, pace, asked):
     available = set(POOL) - {*asleep, *expected}
-    assert "".join(choose_operators(check_of(marks), available, expected, is_patient=is_patient)) == asked
+    assert "".join(choose_operators(check_of(marks), available, expected, pace)) == asked
 
 
 @pytest.mark.parametrize("seed", seeds(5))
@@ -108,9 +111,9 @@ def test_a_true_result_stands_whenever_a_majority_is_awake_and_honest(seed):
 
 @pytest.mark.parametrize(
     ("marks", "distrusted"),
-    [("+++", ""), ("+t+++", ""), ("+-t++++++", "b"), ("--+++++++", "ab"), ("t+++++++", "a"), ("+123456", "")],
+    [("+++", ""), ("+t+++", "b"), ("+-t++++++", "bc"), ("--+++++++", "ab"), ("t+++++++", "a"), ("+123456", "")],
 )
-def test_an_outvoted_result_and_a_lead_without_success_are_distrusted(marks, distrusted):
+def test_all_whose_claims_are_not_accepted_are_distrusted_unless_honest_operators_differ(marks, distrusted):
     state, verdicts = user_checks.release(begun(check_of(marks)))
     assert (list(verdicts), state.open, state.distrusted) == ([b"\0"], {}, set(distrusted))
 
@@ -133,6 +136,17 @@ def test_a_result_by_the_order_waits_for_the_earlier_checks_that_its_operators_l
     assert user_checks.release(state)[0].open == {}
 
 
+def test_a_result_that_only_waits_holds_up_no_other():
+    state = begun(check_of("+"), check_of("+++", "bacdefghijkl"), check_of("+++", "bcdefghijkla"))
+    assert list(user_checks.release(state)[1]) == [b"\2"]
+
+
+def test_a_job_has_one_draw_and_a_late_claim_changes_nothing():
+    state = begun(check_of("+"))
+    assert user_checks.begin(state, b"\0", check_of("+", POOL[::-1])) == state
+    assert user_checks.add_claim(state, b"ended", "b", CLAIMS["+"]) == state
+
+
 @pytest.mark.parametrize(
     ("end", "marks", "distrusted"),
     [(user_checks.give_up, "+", "a"), (user_checks.cancel, "+", ""), (user_checks.cancel, "++-", "ac")],
@@ -142,9 +156,9 @@ def test_a_check_that_ends_without_a_verdict_releases_no_later_result_of_its_lea
     assert (verdicts, state.distrusted) == ({}, set(distrusted))
 
 
-def test_distrust_lasts_for_a_thousand_results_and_in_the_checks_that_were_open():
+def test_distrust_lasts_for_a_thousand_checks_and_in_the_checks_that_were_open():
     state = user_checks.give_up(begun(check_of("+"), check_of("+++")), b"\0")
-    for _ in range(DISTRUST_RESULTS):
+    for _ in range(DISTRUST_CHECKS):
         assert state.distrusted == {"a"}
         state, _ = user_checks.release(user_checks.begin(state, b"other", check_of("+++", POOL[::-1])))
     assert (state.distrusted, list(state.open)) == (set(), [b"\1"])

@@ -21,6 +21,6 @@ def test_ten_thousand_users_average_at_most_a_tenth_of_a_wrong_result():
 @pytest.mark.parametrize("colluders", [3, 5])
 @pytest.mark.parametrize("strategy", STRATEGIES)
 def test_no_strategy_beats_the_odds(strategy, colluders):
-    users, bound = sample(500, large=10_000), compute_odds(WEIGHTS, colluders).mean
+    users, bound = sample(2_000, large=10_000), compute_odds(WEIGHTS, colluders).mean
     error = sqrt(bound * (1 + bound) / users)  # a sum of geometric variables varies no more than a single one
     assert mean(measure(strategy, users, FRESH, colluders=colluders)) <= bound + 5 * error

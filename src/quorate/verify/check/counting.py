@@ -26,7 +26,8 @@ class Claim(NamedTuple):
 class Check(msgspec.Struct, frozen=True, kw_only=True):
     """A job whose `lead` has delivered. `order` has all other operators of its pool, awake or not.
 
-    At least `copies` operators must agree. The `distrusted` ones count only towards a majority.
+    At least `copies` operators must agree, which is two or more, or else all of a smaller pool. The agreement of a
+    `distrusted` one counts only towards a majority.
     """
 
     lead: str
@@ -55,8 +56,9 @@ class Check(msgspec.Struct, frozen=True, kw_only=True):
         return msgspec.structs.replace(self, claims={**self.claims, operator: claim}) if is_new else self
 
     def find_commonest(self) -> tuple[Claim, int]:
-        """Return the claim of the most operators, and their number."""
-        return Counter(self.claims.values()).most_common(1)[0]
+        """Return the claim of the most operators, and their number. Runs that were cut short outvote no result."""
+        finished = [claim for claim in self.claims.values() if not claim.is_cut_short]
+        return Counter(finished or self.claims.values()).most_common(1)[0]
 
     def list_agreeing(self, claim: Claim) -> set[str]:
         return {operator for operator, own in self.claims.items() if own == claim}
@@ -70,8 +72,8 @@ class Check(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Verdict(NamedTuple):
-    """The accepted `claim`, and the `operators` on which it rests. If the claims have `scattered`, none can get a
-    majority any more."""
+    """The accepted `claim`, and the `operators` on which it rests. If the claims have `scattered`, none can stand
+    any more."""
 
     way: Literal["order", "majority", "scattered"]
     claim: Claim | None = None
@@ -94,8 +96,10 @@ def judge(check: Check) -> Verdict | None:
     if count >= check.enough:
         return Verdict("majority", commonest, frozenset(check.list_agreeing(commonest)))
     first = check.claims[check.lead]
-    if confirmers := check.find_confirmers(check.list_agreeing(first)):
+    agreeing = check.list_agreeing(first)
+    if confirmers := check.find_confirmers(agreeing):
         return Verdict("order", first, frozenset({check.lead, *confirmers}))
-    if count + check.operators - len(check.claims) < check.enough:
+    silent = set(check.order).difference(check.claims)
+    if count + len(silent) < check.enough and not check.find_confirmers(agreeing | silent):
         return Verdict("scattered")
     return None

@@ -1,20 +1,22 @@
-"""Bounds the wrong results among any `DISTRUST_RESULTS` consecutive results of one user.
+"""Bounds the wrong results among any `DISTRUST_CHECKS` consecutive checks of one user.
 
-**Assumptions.** The program is repeatable, fewer than half of the pool collude, and nobody knows an order before the
-lead has committed. The colluders may choose who sleeps, who leads, and which jobs run out of time or budget.
+**Assumptions.** The program is repeatable, the pool stays the same, and fewer than half of it collude. Each commitment
+of a lead begins a check, and nobody knows its order beforehand. The colluders may choose who sleeps, who leads, and
+which jobs run out of time or budget. A claim is *wrong* if no honest operator would make it, so a timeout on a slow
+machine is not.
 
 **Proof.** No majority is wrong, so a wrong result is the claim of a colluding lead, and stands by the order. Call such
-a claim a *gamble*, and take the gambles in the order of their commitments. One is *won* if the *free* colluders alone
-can confirm it, and otherwise *lost*. A colluder is free until it has lost one.
+a claim a *gamble*, and take the gambles in the order of their commitments. One is *lost* if even all colluders cannot
+confirm it. A colluder is *free* until it has lost one. A gamble is *won* if the free colluders alone can confirm it.
 
-No result that rests on a colluder after its loss is released. That result waits for the lost gamble to end. By
-induction the gamble is not accepted, so the colluder is distrusted in all open checks, and in all that begin within the
-window. Each wrong result is therefore a won gamble of a free colluder. With u free colluders, a gamble is won with a
-chance of at most `bound_win`, whatever happened before. So their number is at most a sum of geometric variables, one
-for each u.
+A lost gamble is undecided until it ends, and then its lead is distrusted in all later checks of the window. So no
+result that rests on a colluder after its loss is released, and each wrong result is a won gamble of a free colluder.
+With u of c colluders free, a gamble is won with a chance of at most w(u), and lost with one of at least 1 - w(c),
+whatever happened before. So the mean number of wins before the next loss is at most w(u) / (1 - w(c)).
+`bound_win` computes w.
 
-A gamble that the user cancels before anybody has contradicted it is the exception, because its lead is free afterwards.
-Each adds at most the chance of one win to the mean.
+A lost gamble that the user cancels before anybody has contradicted it is the exception, because its lead stays free.
+Each adds at most w(c) / (1 - w(c)) to the mean.
 """
 
 from __future__ import annotations
@@ -41,7 +43,8 @@ def compute_odds(weights: Iterable[int], colluders: int, copies: int = COPIES) -
     if 2 * colluders >= len(ranked):
         return Odds(inf, 1.0, 1.0)
     wins = [bound_win(ranked, free, copies) for free in range(1, colluders + 1)]
-    return Odds(sum(win / (1 - win) for win in wins), 1 - prod(1 - win for win in wins), max(wins, default=0.0))
+    loss = 1 - max(wins, default=0.0)
+    return Odds(sum(wins) / loss, 1 - prod(loss / (win + loss) for win in wins), 1 - loss)
 
 
 def bound_win(ranked: tuple[int, ...], free: int, copies: int) -> float:

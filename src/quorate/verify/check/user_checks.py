@@ -1,14 +1,15 @@
 """Ends the checks of one user, and remembers whom that user distrusts. The proof in `odds.py` rests on two rules.
 
-1. A lead whose claim is not accepted is distrusted for the user's next `DISTRUST_RESULTS` results.
-2. A result that stands by the order waits for each earlier check that one of its operators leads. Otherwise colluders
-   could lie in many jobs at once, and keep the lucky ones.
+1. A lead whose claim is not accepted is distrusted in the open checks, and in the user's next `DISTRUST_CHECKS`.
+2. A result that stands by the order waits for each earlier, undecided check that one of its operators leads. Otherwise
+   colluders could lie in many jobs at once, and keep the lucky ones.
 
 Distrust of an honest operator costs runs, but no safety, so it needs no proof and has no cap.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Mapping
 
 import msgspec
@@ -16,50 +17,53 @@ from msgspec.structs import replace
 
 from quorate.verify.check.counting import Check, Claim, Verdict, judge
 
-DISTRUST_RESULTS = 1_000
+DISTRUST_CHECKS = 1_000
 
 
 class UserChecks(msgspec.Struct, frozen=True):
     """`open` has the checks by job, in the order in which their leads have committed. `distrusted_until` has the number
-    of `results` at which each operator is trusted again."""
+    of `begun` checks at which each operator is trusted again."""
 
     open: Mapping[bytes, Check] = {}
-    results: int = 0
+    begun: int = 0
     distrusted_until: Mapping[str, int] = {}
 
     @property
     def distrusted(self) -> frozenset[str]:
-        return frozenset(self.distrusted_until)
+        return frozenset(operator for operator, end in self.distrusted_until.items() if end > self.begun)
 
 
 def begin(state: UserChecks, job: bytes, check: Check) -> UserChecks:
-    """Add a check. Its order must come from a beacon that follows the lead's commitment."""
-    return replace(state, open={**state.open, job: replace(check, distrusted=state.distrusted)})
+    """Add a check, unless the job has one. Its order must come from a beacon that follows the lead's commitment."""
+    if job in state.open:
+        return state
+    return replace(state, open={**state.open, job: replace(check, distrusted=state.distrusted)}, begun=state.begun + 1)
 
 
 def add_claim(state: UserChecks, job: bytes, operator: str, claim: Claim) -> UserChecks:
-    return replace(state, open={**state.open, job: state.open[job].with_claim(operator, claim)})
+    """Add a claim, unless the check has ended."""
+    check = state.open.get(job)
+    return replace(state, open={**state.open, job: check.with_claim(operator, claim)}) if check else state
 
 
 def release(state: UserChecks) -> tuple[UserChecks, dict[bytes, Verdict]]:
     """End the checks whose verdict is final, and return those verdicts."""
     verdicts = {}
-    open_leads = set[str]()
+    undecided_leads = set[str]()
     for job in list(state.open):
         check = state.open[job]
         verdict = judge(check)
-        if verdict is None or (verdict.way == "order" and not open_leads.isdisjoint(verdict.operators)):
-            open_leads.add(check.lead)
-            continue
-        verdicts[job] = verdict
-        state = _end(state, job, _list_losers(check, verdict.claim), has_result=verdict.claim is not None)
+        if verdict is None:
+            undecided_leads.add(check.lead)
+        elif verdict.way != "order" or undecided_leads.isdisjoint(verdict.operators):
+            verdicts[job] = verdict
+            state = _end(state, job, _list_losers(check, verdict.claim))
     return state, verdicts
 
 
 def give_up(state: UserChecks, job: bytes) -> UserChecks:
     """End a check whose time or budget has run out. Colluders can bring that about after a bad draw."""
-    check = state.open[job]
-    return _end(state, job, {check.lead, *_list_dissenters(check, check.find_commonest()[0])})
+    return _end(state, job, _list_losers(state.open[job], None))
 
 
 def cancel(state: UserChecks, job: bytes) -> UserChecks:
@@ -72,23 +76,21 @@ def cancel(state: UserChecks, job: bytes) -> UserChecks:
 
 
 def _list_losers(check: Check, accepted: Claim | None) -> set[str]:
-    """Return the operators to distrust after a verdict."""
-    if accepted is None:
-        # If half of the pool or more differ from each claim, honest operators differ too, so nobody is to blame.
-        is_unrepeatable = all(2 * len(_list_dissenters(check, one)) >= check.operators for one in check.claims.values())
-        return set() if is_unrepeatable else {check.lead}
-    return _list_dissenters(check, accepted) | ({check.lead} - check.list_agreeing(accepted))
+    """Return the operators to distrust. Without an accepted claim, those are the lead and all that differ from it.
+
+    That includes runs that were cut short, or else a confirmer could raise the cost of every job with false timeouts.
+    """
+    if accepted is not None:
+        return check.claims.keys() - check.list_agreeing(accepted)
+    results = Counter(claim for claim in check.claims.values() if not claim.is_cut_short)
+    if 2 * (results.total() - max(results.values(), default=0)) >= check.operators:
+        return set()  # half of the pool differs from each result, so honest operators differ too
+    return {check.lead} | (check.claims.keys() - check.list_agreeing(check.claims[check.lead]))
 
 
-def _list_dissenters(check: Check, claim: Claim) -> set[str]:
-    return {operator for operator, own in check.claims.items() if own != claim and not own.is_cut_short}
-
-
-def _end(state: UserChecks, job: bytes, losers: Collection[str], *, has_result: bool = False) -> UserChecks:
-    results = state.results + has_result
-    until = {operator: end for operator, end in state.distrusted_until.items() if end > results}
-    until |= dict.fromkeys(sorted(losers), results + DISTRUST_RESULTS)
+def _end(state: UserChecks, job: bytes, losers: Collection[str]) -> UserChecks:
+    until = {**state.distrusted_until, **dict.fromkeys(sorted(losers), state.begun + DISTRUST_CHECKS)}
     others = {key: check for key, check in state.open.items() if key != job}
-    if losers:  # an open check keeps its distrust, however many results pass meanwhile
+    if losers:
         others = {key: replace(one, distrusted=one.distrusted.union(losers)) for key, one in others.items()}
-    return UserChecks(others, results, until)
+    return UserChecks(others, state.begun, until)
