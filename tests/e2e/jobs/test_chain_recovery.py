@@ -434,4 +434,6 @@ def test_one_note_names_the_files_that_do_not_pass_on(typed, place):
 
 def test_webassembly_says_that_a_link_out_of_the_state_does_not_pass_on(typed):
     write({"job.py": STEP + "if step == 1: os.symlink('missing', 'latest')" + END})
-    assert "symbolic links such as" in typed(f"run --here {SMALL} --out ../out job.py").err
+    line = f"--here {SMALL} --out ../out job.py"
+    assert "symbolic links such as" in " ".join(typed(f"run {line}", errors.JobFailed).err.split())
+    typed(f"run --allow lost-files {line}")

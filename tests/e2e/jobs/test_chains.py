@@ -190,7 +190,7 @@ def test_a_script_stops_at_a_checkpoint_in_tmp_and_saves_the_rest_if_its_last_se
     write({"last.py": COUNT.replace("sys.exit(", "step == last and open('/tmp/last.txt', 'w').close()\nsys.exit(")})
     for name, error in (("first", errors.JobFailed), ("last", errors.InvalidField)):
         shown = typed(f"run --here {CHAIN} --out ../{name} --file last.txt {name}.py last.txt", error).err
-        assert shown.count(f"left /tmp/{name}.txt") == 1
+        assert shown.count(f"left /tmp/{name}.txt in the job") == 1
     assert Path("../last/step.txt").read_text() == "3"
 
 

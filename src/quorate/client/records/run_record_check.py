@@ -635,6 +635,8 @@ class RunRecord:
         origin, left = self._origin, self._of("left")
         if not left or origin is None or origin.allowed is None:
             return []
+        if origin.is_project:  # its steps may pass files to each other there
+            left = [path for path in left if self._own_code.count(path) < 2]
         return left if _NAMES_TMP.search(f"{origin.arguments}\n{self._own_code}") else []
 
     def accepts_lost_state(self) -> bool:
