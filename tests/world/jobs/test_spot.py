@@ -65,6 +65,23 @@ def test_a_wrong_answer_marks_what_came_since_the_last_right_one(client_of: Call
     play(story, providers=3, both=1, members={"wrong_byte": 1})
 
 
+@pytest.mark.slow
+def test_two_colluders_who_refute_a_result_do_not_get_its_operator_excluded() -> None:
+    async def story(world: World) -> None:
+        client = owner(world, "Minimal")
+        for name in ("p00", "p01"):
+            honest(world, name, is_honest=False)
+        for name in world.town.providers[3:]:
+            await world.computers[name].stop()
+        result = await client.result(await bought(world, "operator-2", drawn=True))
+        assert result.is_wrong
+        assert world.nodes[0].role.experience.score("operator-2", "wasm") >= 5_000
+        for name in world.town.providers[3:]:
+            await world.computers[name].start()
+
+    play(story, providers=5, members={"wrong_byte": 2})
+
+
 def test_a_liar_cannot_refute_an_honest_answer() -> None:
     async def story(world: World) -> None:
         client = owner(world, "Minimal")

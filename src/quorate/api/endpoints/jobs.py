@@ -48,6 +48,12 @@ class SpotFinding(JobName, frozen=True):
             description="The comma-separated ids of copies of this job that agree on another result.",
         ),
     ] = ""
+    refuted_by: Annotated[
+        str,
+        Meta(
+            max_length=1_000, description="The comma-separated operators whose runs refuted the result, if not yours."
+        ),
+    ] = ""
 
 
 class ResultChunk(JobName, frozen=True):
@@ -189,7 +195,7 @@ async def spot_checked(handler: JobHandler, caller: Caller, request: SpotFinding
     With `outvoted_by`, it reports a copy that has lost a dispute instead, which counts like a dissent in a vote."""
     state = find_job(handler, caller, request)
     if not request.outvoted_by:
-        await handler.spot_checked(state, request.right, caller)
+        await handler.spot_checked(state, request.right, tuple(filter(None, request.refuted_by.split(","))), caller)
     elif request.right:
         raise InvalidField("an outvoted job cannot be right", field="right", fix="set right to false")
     else:

@@ -85,6 +85,7 @@ class _Finding(NamedTuple):
     by: str
     difference: str
     how: str = "a second run"
+    refuters: tuple[str, ...] = ()  # the operators whose runs differ, unless the user's own side has made the reference
 
 
 def is_drawn(identity: Identity, job: JobId, one_in: int) -> bool:
@@ -109,11 +110,13 @@ class SpotChecks:
         if view.check == "wrong":
             is_harmless = not result.opens or (result.checks_itself and not result.ok)  # no output to misuse
             return result if is_harmless else _mark_wrong(view, result, "a spot check found a different result")
+        refuters: Sequence[str] = ()
         if not (view.check == "right" or result.is_checked or result.is_wrong or result.checks_itself):
-            result = await self._check_if_drawn(view, result)
+            result, refuters = await self._check_if_drawn(view, result)
         if view.check != "right" and (result.is_checked or result.is_wrong):
             with contextlib.suppress(QuorateError):  # after a failure, the check is repeated and reported later
-                await self._api.ask(endpoints.spot_checked, endpoints.SpotFinding(view.job, not result.is_wrong))
+                finding = endpoints.SpotFinding(view.job, not result.is_wrong, refuted_by=",".join(refuters))
+                await self._api.ask(endpoints.spot_checked, finding)
         elif view.check == "right" and not result.checks_itself:
             result.is_checked = True
             result.check_line = "checked before"
@@ -122,11 +125,12 @@ class SpotChecks:
             result.check_line = DOUBTED.format(operator=view.operator)
         return result
 
-    async def _check_if_drawn(self, view: JobView, result: Result) -> Result:
+    async def _check_if_drawn(self, view: JobView, result: Result) -> tuple[Result, Sequence[str]]:
+        """Return the marked result, and `_Finding.refuters`."""
         job_id = JobId(result.outcome.job)
         job = await self._job(job_id)
         if job.core.requester != self._identity.node_id or not is_drawn(self._identity, job_id, job.core.proof.one_in):
-            return result
+            return result, ()
         try:
             given = result.elements()
             draft = await self._draft_of(job_id, job)
@@ -136,12 +140,12 @@ class SpotChecks:
                 found = await self._compare(draft, view, given)
         except QuorateError as error:
             result.check_line = f"not checked, because no reference result could be obtained ({error.message})"
-            return result
+            return result, ()
         if found.difference:
-            return _mark_wrong(view, result, f"{found.by} ran the job again, and {found.difference}")
+            return _mark_wrong(view, result, f"{found.by} ran the job again, and {found.difference}"), found.refuters
         result.is_checked = True
         result.check_line = f"checked by {found.how} of {found.by}"
-        return result
+        return result, ()
 
     async def _job(self, job_id: JobId) -> Job:
         keys = await self._keys.unless_public(job_id)
@@ -228,7 +232,7 @@ class SpotChecks:
                 f"the spot check cannot tell who is right, because {view.operator}, {second} and {third} returned "
                 "three different results"
             )
-        return _Finding(f"{second} and {third}", difference)
+        return _Finding(f"{second} and {third}", difference, refuters=(second, third))
 
     async def _run_reference(self, draft: Draft, key: str, engine: str = "") -> tuple[str, Sequence[Element]]:
         """Buy a reference run, and return its operator and elements.

@@ -354,8 +354,9 @@ class JobHandler:
     def own_machine(self, caller: Caller) -> OwnMachine:
         return self._requester.here.machine(is_for_owner=caller.identities is None)
 
-    async def spot_checked(self, state: JobState, is_right: bool, caller: Caller) -> None:
-        await in_turn(self._node.put, partial(self._requester.marks.note, state, is_right, caller.identities is None))
+    async def spot_checked(self, state: JobState, is_right: bool, refuters: Sequence[str], caller: Caller) -> None:
+        note = self._requester.marks.note
+        await in_turn(self._node.put, partial(note, state, is_right, refuters, caller.identities is None))
 
     async def outvoted(self, state: JobState, agreeing: Iterable[JobId], caller: Caller) -> None:
         """Record that the `agreeing` copies have outvoted a job. Raises UnknownJob or InvalidField."""

@@ -65,7 +65,7 @@ class LocalReputation:
 
     def record_dissent(self, operator: str, core: JobCore, winners: Collection[str], turn: Turn) -> None:
         """Record that the `winners` have outvoted the operator. That changes its score only once it is proven, so that
-        colluders can neither exclude an honest operator nor get ahead of it."""
+        a minority of colluders cannot exclude an honest operator."""
         kind = core.program.kind
         accusers = {*self._accusers.get((operator, kind), ()), *winners}
         if is_dissent_proven(accusers, self._list_operators({operator, *accusers})):

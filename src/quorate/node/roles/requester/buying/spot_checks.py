@@ -57,8 +57,9 @@ class SpotMarks:
         spans = self._load_record(state).doubted
         return "doubted" if any(start <= state.submitted_ms <= end for start, end in spans) else ""
 
-    def note(self, state: JobState, is_right: bool, is_of_owner: bool, turn: Turn) -> None:
-        """Record a job's first spot check. A tenant's report is unverified, so it does not lower the reputation."""
+    def note(self, state: JobState, is_right: bool, refuters: Sequence[str], is_of_owner: bool, turn: Turn) -> None:
+        """Record a job's first spot check. A tenant's report is unverified, so it does not lower the reputation. If
+        other operators are the `refuters`, they may collude, so it counts like a vote."""
         if not _is_checkable(state):
             raise InvalidField(
                 "this job has no result with proof spot, so it cannot be spot-checked",
@@ -76,7 +77,9 @@ class SpotMarks:
         self._rows.put(RECORDS, _key(state), pack(record))
         self._node.expiry_index.use([(FINDINGS, state.job_id), (RECORDS, _key(state))], YEAR_DAYS)
         turn.saves_side_rows = True
-        if is_of_owner and not is_right:
+        if is_of_owner and not is_right and refuters:
+            self._experience.record_dissent(state.only_operator, state.value.core, refuters, turn)
+        elif is_of_owner and not is_right:
             self._experience.learn(state.only_operator, state.value.core.program.kind, "wrong", turn)
 
     def note_outvoted(self, wrong: JobState, right: Sequence[JobState], is_of_owner: bool, turn: Turn) -> None:
