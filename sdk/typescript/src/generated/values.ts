@@ -8260,7 +8260,7 @@ export interface Verbs {
    * Reports the outcome of a spot check. A wrong result marks the operator's unchecked results as doubtful. With
    * `outvoted_by`, it reports a copy that has lost a dispute instead, which counts like a dissent in a vote.
    */
-  spot_checked: { takes: { job: string; right?: boolean; outvoted_by?: string }; gives: void };
+  spot_checked: { takes: { job: string; right?: boolean; outvoted_by?: string; refuted_by?: string }; gives: void };
   /**
    * Streams the state of a job at each change, until the job is settled.
    */
