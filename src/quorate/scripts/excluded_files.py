@@ -271,7 +271,8 @@ class Sieve:
         return False
 
     def list_secret_files(self) -> list[str]:
-        return [name for name in self.left_out if not (name.endswith("/") or _is_index(Path(name)))]
+        """Return the files that were left out, except for Quorate's own, which a plain run would not have either."""
+        return [name for name in self.left_out if not (name.endswith(("/", ".opening")) or _is_index(Path(name)))]
 
     def tell(self, note: Callable[[str], None], advice: str = "pass one with --file or --dir to send it") -> None:
         """Warn of the entries that were left out, and of code that is sent although it seems to contain a password."""

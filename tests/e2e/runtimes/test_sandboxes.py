@@ -36,6 +36,7 @@ open("tool", "w").write("#!/bin/sh\\necho $0 $$ $1 | tr a-z A-Z")
 os.chmod("tool", 0o755)
 os.symlink("tool", "/tmp/link")
 print(subprocess.check_output(["./tool", "word"]), os.path.realpath("/tmp/link"), os.readlink("/proc/self/cwd"))
+os.remove("/tmp/new"), os.remove("/tmp/link")
 with multiprocessing.Manager() as manager, multiprocessing.Pool(2) as pool:
     print(manager.list([1]), pool.map(abs, [-1, -2]))
 """

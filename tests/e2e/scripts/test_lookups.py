@@ -180,12 +180,12 @@ def test_the_guards_follow_a_folder_that_was_renamed():
     assert record.right_to_replace("history.csv", Path("history.csv")) == "no"
 
 
-@pytest.mark.parametrize("name", ["passwords.txt", ".env"])
-def test_a_listing_without_a_key_fails_unless_that_is_hidden_and_never_sends_it(name):
+@pytest.mark.parametrize("name", ["passwords.txt", ".env", "study.opening"])
+def test_a_listing_without_a_key_fails_unless_that_is_hidden_or_ours_and_never_sends_it(name):
     write({f"d/{name}": "2"})
     record = recorded("import os; os.listdir(name)", "d", empty_folders=["d"])[0]
     assert (record.unsent(), [f"did not see d/{name}" in line for line in record.notes()]) == ([], [True])
-    if name != ".env":
+    if name == "passwords.txt":
         with pytest.raises(UnsentFiles, match=r"without d/passwords\.txt.*--file d/passwords\.txt, or add --skip"):
             record.require_complete(pytest.fail)
         record.accept([], skips_missing=True)

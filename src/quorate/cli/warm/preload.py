@@ -38,6 +38,7 @@ LATE_IMPORTS = (
     "quorate.execute.native.install",
     "quorate.execute.native.selftest",
     "rich.progress",
+    "termios",
 )
 """Modules that commands import lazily."""
 

@@ -219,10 +219,14 @@ class RunRecord:
 
     @cached_property
     def _own_code(self) -> str:
+        return "\n".join(self._own_texts)
+
+    @cached_property
+    def _own_texts(self) -> list[str]:
         from quorate.scripts.steps.named_files import is_code  # slow import
 
         places = [Path(self._folder, name_of(path)) for path in sorted(self._sent)]
-        return "\n".join(one.read_text("utf-8", "replace") for one in places if is_code(one) and one.is_file())
+        return [one.read_text("utf-8", "replace") for one in places if is_code(one) and one.is_file()]
 
     def compiler_warnings(self) -> list[str]:
         return list(list_compiler_warnings(self._of))
@@ -635,8 +639,8 @@ class RunRecord:
         origin, left = self._origin, self._of("left")
         if not left or origin is None or origin.allowed is None:
             return []
-        if origin.is_project:  # its steps may pass files to each other there
-            left = [path for path in left if self._own_code.count(path) < 2]
+        # A file that two scripts name has passed from one to the other.
+        left = [path for path in left if sum(path in text for text in self._own_texts) < 2]
         return left if _NAMES_TMP.search(f"{origin.arguments}\n{self._own_code}") else []
 
     def accepts_lost_state(self) -> bool:
@@ -717,6 +721,8 @@ class RunRecord:
         """Return whether the run needs a path that a record entry of this `kind` matched. Kind `files` is from make."""
         if kind == "files" and not os.path.isfile(root / inner):
             return False
+        if kind == "files" and not Sieve().passes(root / inner, root, is_folder=False):
+            return False  # make lists each directory that it uses, so it has not missed a key
         return kind in ("missing", "folders") or self._would_be_sent(root, inner)
 
     def _would_be_sent(self, root: Path, inner: str) -> bool:
