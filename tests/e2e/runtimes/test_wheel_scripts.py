@@ -59,6 +59,8 @@ def sales(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 def vote(network: Network, script: str) -> subprocess.CompletedProcess[str]:
     options = ["--runtime", "native", "--replication", "3", "--threshold", "3", "--run-seconds", "600"]
+    if script == "numpy_unseeded.py":  # it has a stop watch, on whose readings the providers must agree too
+        options += ["--allow", "simulated-clock"]
     return quorate(network.home, "run", *options, "--file", "sales.csv", "--out", "voted", script, timeout_s=800)
 
 
