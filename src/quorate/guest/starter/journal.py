@@ -31,8 +31,8 @@ def entries(offset: int = 0) -> "list[tuple[str, str]]":
     return [entry for entry in found if entry[0] not in ("A", "U")] + unserved
 
 
-def replay(patterns: "list[str]") -> None:
-    for name, text in entries():
+def replay(patterns: "list[str]", has_python_2: bool) -> None:
+    for name, text in part("python2").without_searches(entries()) if has_python_2 else entries():
         if name in lookups.STEPS:
             lookups.STEPS[name](text)
         elif name in _OF_SHIM or name in ("D", "F", "L"):

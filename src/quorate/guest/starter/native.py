@@ -152,7 +152,7 @@ def bring_back(patterns: "list[str]") -> None:
     has_latex = f"{__package__}.latex" in sys.modules
     if has_latex and FOLDER != "/":
         part("latex").remove_logs(part("working_folder").arrived)
-    part("journal").replay(patterns)
+    part("journal").replay(patterns, os.path.exists(PYTHON_2))
     if has_latex:
         part("latex").record_supplied()
     if f"{__package__}.handover" in sys.modules:
