@@ -57,10 +57,7 @@ def test_input_that_comes_late_is_refused_and_an_idle_or_closed_pipe_is_not() ->
 def test_only_a_pipe_that_has_not_ended_is_pending() -> None:
     reader, writer = os.pipe()
     assert standard_input.is_pending(reader)
-    os.write(writer, b"hello")
     os.close(writer)
-    assert standard_input.is_pending(reader)
-    os.read(reader, 9)
     assert not standard_input.is_pending(reader)
     os.close(reader)
     with Path(os.devnull).open("rb") as file:

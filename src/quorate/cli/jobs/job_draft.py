@@ -230,9 +230,10 @@ def request_of(options: JobOptions, words: Sequence[str], purpose: Purpose = "jo
         readers=readers,
         command_with=confirmation.command_with,
         note=FewNotes(lambda: suggest_earlier_date(as_of, Path(program).parent) if as_of else ""),
-        inputs=_inputs(options),
-        is_input_pending=options.input is None and options.array is None and standard_input.is_pending(),
     )
+    if (inputs := _inputs(options)) is not None:
+        return dataclasses.replace(request, inputs=inputs)
+    request = dataclasses.replace(request, is_input_pending=standard_input.is_stream())
     # A script's record shows whether it reads. A container without input is right, as it is in Docker without `-i`.
     if request.is_input_pending and not (request.container or is_step(program, arguments)):
         fix = f"add --input - to wait for the data, or < {os.devnull} to run without it"
@@ -279,8 +280,8 @@ def _named_by_command(options: JobOptions, request: RunRequest, command: Sequenc
     return [name for name in named if name not in in_data]
 
 
-def _inputs(options: JobOptions) -> list[bytes]:
-    """Read the standard input of each run."""
+def _inputs(options: JobOptions) -> list[bytes] | None:
+    """Read the standard input of each run. Return None if nothing feeds it."""
     if options.array is not None:
         lines = lines_of(_read(options.array, "array"))
         standard_input.warn_unless_utf8(lines, "array")
@@ -290,7 +291,7 @@ def _inputs(options: JobOptions) -> list[bytes]:
             )
         return lines
     if options.input is None and not standard_input.is_redirected():
-        return [b""]
+        return None
     return [_read(options.input or STANDARD_INPUT, "input")]
 
 

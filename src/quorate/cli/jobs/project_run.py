@@ -104,8 +104,9 @@ def run_in_project(
     applied = omit_table_layout(list_typed(options)) if used.each_row else list_typed(options)
     require_honoured(mode, applied)  # the saved options may conflict with each other, or with typed ones
     if is_saved and options.input is None and options.array is None:
+        is_pending = standard_input.is_pending()
         standard_input.refuse_unread("a saved command does not read it")
-        if not standard_input.is_pending():  # otherwise the run must show that no step wants it
+        if not is_pending:  # otherwise the run must show that no step wants it
             options = dataclasses.replace(options, input=Path(os.devnull))
     words = (typed_path(used.program) if is_saved else used.program, *used.arguments)
     require_script(words[0], words[1:])

@@ -23,14 +23,11 @@ PATIENCE_S = 1.0  # how long to wait for data before looking for a process that 
 
 def is_redirected(descriptor: int = 0) -> bool:
     """Return whether a file or another command feeds this descriptor. Read nothing; print a note if no data comes."""
-    try:
-        found = os.fstat(descriptor)
-    except OSError:
-        return False
-    if stat.S_ISCHR(found.st_mode):  # a terminal or /dev/null
+    if not is_stream(descriptor):
         return False
     if await_input(descriptor, PATIENCE_S):
         return True
+    found = os.fstat(descriptor)
     if stat.S_ISFIFO(found.st_mode) and _is_output_of_a_process(found):
         render.note_field("waiting", f"for standard input; to run without it, add < {os.devnull}")
         return True
@@ -40,12 +37,17 @@ def is_redirected(descriptor: int = 0) -> bool:
     return False
 
 
+def is_stream(descriptor: int = 0) -> bool:
+    """Return whether the descriptor is open, and neither a terminal nor /dev/null."""
+    try:
+        return not stat.S_ISCHR(os.fstat(descriptor).st_mode)
+    except OSError:
+        return False
+
+
 def is_pending(descriptor: int = 0) -> bool:
-    """Return whether data may still arrive, although `is_redirected` has given up on it."""
-    with contextlib.suppress(OSError):
-        is_device = stat.S_ISCHR(os.fstat(descriptor).st_mode)
-        return not is_device and (not await_input(descriptor, 0) or _has_unread_data(descriptor))
-    return False
+    """Return whether the descriptor has neither data nor an end so far."""
+    return is_stream(descriptor) and not await_input(descriptor, 0)
 
 
 def refuse_unread(cause: str, descriptor: int = 0) -> None:

@@ -38,7 +38,6 @@ LATE_IMPORTS = (
     "quorate.execute.native.install",
     "quorate.execute.native.selftest",
     "rich.progress",
-    "termios",
 )
 """Modules that commands import lazily."""
 
