@@ -67,6 +67,9 @@ def test_a_full_offer_has_room_for_all_editions_and_functions(editions, monkeypa
     assert {*needed, *(function.capability for function in functions)} <= set(offer.capabilities)
     assert len(offer.capabilities) == min(CAPABILITIES_MAX, len(needed) + len(later) + len(preloaded) + FUNCTIONS_MAX)
     assert later[0] in offer.capabilities
+    crowded = needed + tuple(f"more:{number}" for number in range(CAPABILITIES_MAX - FUNCTIONS_MAX - len(needed)))
+    fitted = _with_capabilities(offer, crowded + later + preloaded, RULES[NEWEST])
+    assert {*fitted.capabilities} == {*crowded, *(function.capability for function in functions)}
     everything = needed + later + preloaded
     assert _with_capabilities(replace(offer, functions=()), everything, RULES[NEWEST]).capabilities == everything
 
