@@ -373,6 +373,14 @@ def test_a_job_stops_if_its_shell_would_go_on_without_a_file_in_silence(code: st
     assert drafted("sh", "-c", code, skip_missing=is_silent).origin.sent == ()
 
 
+def test_a_hidden_file_for_which_the_shell_tests_stops_the_job_too() -> None:
+    Path("tool.tar").write_bytes(oci_archive([layer(entry("bin/sh"))], {"config": {}}))
+    Path(".done").touch()
+    drafted("sh", "-c", "[ -d . ] && [ -d .. ] && [ -d /etc ]")
+    with pytest.raises(UnsentFiles, match=r"names \.done"):
+        drafted("sh", "-c", "[ -e .done ] || echo again")
+
+
 def test_a_file_that_the_image_has_needs_no_note(capfd: pytest.CaptureFixture[str]) -> None:
     start = {"Cmd": ["/bin/sh", "-c", "cat lines"], "WorkingDir": "/app"}
     Path("tool.tar").write_bytes(oci_archive([layer(entry("bin/sh"), entry("app/lines"))], {"config": start}))

@@ -86,7 +86,7 @@ def check_unsent_in_shell(
 def _list_silent_uses(text: str, unsent: Sequence[str], companions: Sequence[str]) -> list[str]:
     """Return the local paths whose absence would change the result without a line in the log."""
     used = (normal_path(word.strip("\"'")) for word in _SILENT_USE.findall(text))
-    paths = [path for path in used if os.path.exists(path) and not (os.path.isabs(path) or path.startswith("."))]
+    paths = [path for path in used if os.path.exists(path) and path.partition("/")[0] not in ("", ".", "..")]
     paths += unsent if _HIDES_ERRORS.search(text) else ()
     return paths + [path for path in companions if path.endswith(_INDEX_SUFFIXES)]
 
