@@ -168,9 +168,9 @@ class RunRecord:
         """Raise UnsentFiles if the job lacked something that the user has not accepted. If `on_unsent` is given, it
         handles what another run could have. Raise BadScript for problems with the clock, the seed or paths."""
         # A run with a handler may be local, and `quorate result` would then show another job.
-        skipping = "add --skip-missing" if on_unsent else self._describe_acceptance()
-        self._refuse_windows_paths(skipping)
-        self._require_input(skipping)
+        how_to_skip = "add --skip-missing" if on_unsent else self._describe_acceptance()
+        self._refuse_windows_paths(how_to_skip)
+        self._require_input(how_to_skip)
         self._require_variables(on_unsent)  # first, because a variable may name the files
         self._require_files(on_unsent)  # before the network, because a script may download only what it does not find
         if on_unsent and (tools := self.lacked_tools()):
@@ -187,7 +187,7 @@ class RunRecord:
         later = ", which quorate result takes too" if self._can_accept_later() and not is_project else ""
         acceptance = Fix("accept the simulated clock with ", Options(allow=[SIMULATED_CLOCK]), later)
         require_sound_run(self._texts, self._origin, self._parts, acceptance)
-        self._require_listed_secrets(skipping)
+        self._require_whole_listings(how_to_skip)
         self._require_own_paths()
         self._require_own_folder()
         self._require_locales()
@@ -293,7 +293,7 @@ class RunRecord:
     def _list_packages(self) -> set[str]:
         return set(self._origin.packages or ()) if self._origin else set()
 
-    def _refuse_windows_paths(self, skipping: str) -> None:
+    def _refuse_windows_paths(self, how_to_skip: str) -> None:
         """Raise BadScript if the script has used a path that leads to files on Windows, but to none in the job."""
         origin = self._origin
         if not IS_WINDOWS or not origin or not origin.folder or origin.skips_missing:
@@ -301,7 +301,7 @@ class RunRecord:
         sought = (text for kind in ("missing", "globbed", "listed") for text in self._texts.get(kind, ()))
         if remote := sorted(filter(is_remote_path, sought)):  # these cannot be looked up, so they may exist
             message = f"the script looked for {some(remote)}, but a job has no network shares or devices"
-            fix = f"copy the files into this directory and write their paths with /, or {skipping}"
+            fix = f"copy the files into this directory and write their paths with /, or {how_to_skip}"
             raise BadScript(message, field=origin.script, fix=fix)
         for pattern in map(_relative, (*self._of("globbed"), *self._of("listed"))):
             if "\\" in pattern and any(glob.iglob(pattern, root_dir=self._folder, recursive=True)):
@@ -324,12 +324,12 @@ class RunRecord:
             )
             raise BadScript(message, field=origin.script, fix="use a relative path, or add --runtime native")
 
-    def _require_input(self, skipping: str) -> None:
+    def _require_input(self, how_to_skip: str) -> None:
         """Raise BadScript if the script has found its input empty, where it would have waited for the user's pipe."""
         origin = self._origin
         if origin and origin.is_input_pending and "input" in self._texts and not origin.skips_missing:
             message = "the script reads standard input, which was an open pipe without data when the job was sent"
-            fix = f"start it again with its data in a file, or with < {os.devnull}; or {skipping}"
+            fix = f"start it again with its data in a file, or with < {os.devnull}; or {how_to_skip}"
             raise BadScript(message, field=origin.script, fix=fix)
 
     def _require_own_folder(self) -> None:
@@ -343,7 +343,7 @@ class RunRecord:
             way = "start it from its own directory or one above; or accept the files in this one with "
             raise BadScript(message, field=origin.script, fix=Fix(way, Options(allow=[LOST_FILES])))
 
-    def _require_listed_secrets(self, skipping: str) -> None:
+    def _require_whole_listings(self, how_to_skip: str) -> None:
         """Raise UnsentFiles if a listing has lacked a file because that looks like a key. Only the user may name such
         a file. Programs commonly pass over hidden files and the directories of tools, so those get a note."""
         if self._origin and self._origin.allowed is not None and not self._origin.skips_missing:
@@ -351,7 +351,7 @@ class RunRecord:
             if names := sorted(name for name in files if not os.path.basename(name).startswith(".")):
                 message = f"{self._origin.script} listed a directory without {some(names)}, which may hold a secret"
                 fix = f"start it again with {self._describe_sending(names, '--file for each')}"
-                raise UnsentFiles(message, fix=f"{fix}, or {skipping}")
+                raise UnsentFiles(message, fix=f"{fix}, or {how_to_skip}")
 
     def _require_locales(self) -> None:
         """Raise BadScript if the script has named a locale. No machine would accept that name and go on with C."""
@@ -719,10 +719,11 @@ class RunRecord:
 
     def _is_needed(self, kind: str, root: Path, inner: str) -> bool:
         """Return whether the run needs a path that a record entry of this `kind` matched. Kind `files` is from make."""
-        if kind == "files" and not os.path.isfile(root / inner):
+        # make lists each directory that it uses, so the keys there must not be noted as missed.
+        if kind == "files" and not (
+            os.path.isfile(root / inner) and Sieve().passes(root / inner, root, is_folder=False)
+        ):
             return False
-        if kind == "files" and not Sieve().passes(root / inner, root, is_folder=False):
-            return False  # make lists each directory that it uses, so it has not missed a key
         return kind in ("missing", "folders") or self._would_be_sent(root, inner)
 
     def _would_be_sent(self, root: Path, inner: str) -> bool:
