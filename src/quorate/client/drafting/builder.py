@@ -920,7 +920,14 @@ class Builder:
         if self._model is None or method_of(proof).places == 1:
             return None
         if self._model.outline.is_random and KNOWN_SEED not in self._rest.get("demands", NO_DEMANDS).allow:
-            fix = Fix("omit ", Options("proof"), ", or accept that with ", Options(allow=[KNOWN_SEED]))
+            fix = Fix(
+                "omit ",
+                Options("proof"),
+                " and ",
+                Options("replication"),
+                ", or accept that with ",
+                Options(allow=[KNOWN_SEED]),
+            )
             raise PolicyRefused("the model draws random numbers, and each vote would draw the same", fix=fix)
         has_named_clock = "transfer_ms" in self._timeouts or "expires_in_ms" in self._rest
         return ModelVote(has_named_clock, 0 if self._limits or self._asked else NATIVE_MODEL_BYTES)
