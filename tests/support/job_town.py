@@ -16,7 +16,7 @@ import cbor2
 import msgspec
 from tests.support.values import founding_account, made
 
-from quorate.cohort.selection import wrapped_members
+from quorate.cohort.selection import list_members
 from quorate.crypto.batch import Verifier, sign_bodies
 from quorate.crypto.commitments import commit_input, input_opening
 from quorate.crypto.digests import blob_digest, digest, value_digest
@@ -61,7 +61,6 @@ from quorate.model.transaction import CloseForced, OpenEscrow, PostOffer
 from quorate.model.units import MIB, Digest, JobId, Millis, NodeId
 from quorate.privacy.tiers.sealed import input_info
 from quorate.verify.claims import commit_digest
-from quorate.verify.methods import method_of
 
 START_MS = 1_700_000_000_000
 LIMITS = JobLimits(memory_bytes=MIB, fuel=10_000_000, run_ms=1_000, output_bytes=1 << 16)
@@ -399,7 +398,7 @@ class Play:
 
     def _draw(self) -> None:
         terms = self.state.terms
-        self.members = wrapped_members(self.state.order, method_of(terms.proof).places, terms.rounds, terms.reserves)
+        self.members = list_members(self.state.order, terms)
 
     def _wrap(self, member: NodeId) -> Wrap:
         key = self.town.seal_keys[member].public

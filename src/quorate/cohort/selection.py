@@ -15,6 +15,7 @@ from quorate.crypto.digests import digest, xof
 from quorate.errors import CohortTooLarge
 from quorate.model.agreement import Agreement, Roster, RosterEntry
 from quorate.model.units import ROUNDS_MAX, Digest, NodeId
+from quorate.verify.methods import method_of
 
 PICK_BYTES = 32  # the pseudorandom bytes that are used to draw one provider
 
@@ -91,9 +92,13 @@ def reserves_for(roster: Roster, replicas: int, rounds: int) -> int:
     return min(replicas, operators(roster) - rounds * replicas)
 
 
-def wrapped_members(order: Sequence[RosterEntry], replicas: int, rounds: int, reserves: int) -> tuple[NodeId, ...]:
-    """Return the members for which the client encrypts the input key: those of all rounds, and the reserves."""
-    return tuple(entry.provider for entry in candidates(order, ())[: rounds * replicas + reserves])
+def list_members(order: Sequence[RosterEntry], terms: Agreement) -> tuple[NodeId, ...]:
+    """Return the providers that may be assigned the job, and for which the client encrypts its input key: those of all
+    rounds and the reserves, or for a check every provider that can be asked."""
+    if terms.proof.is_check:
+        return tuple(entry.provider for entry in order if entry.can_be_asked)
+    count = terms.rounds * method_of(terms.proof).places + terms.reserves
+    return tuple(entry.provider for entry in candidates(order, ())[:count])
 
 
 class _Fenwick:

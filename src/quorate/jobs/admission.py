@@ -21,7 +21,7 @@ from quorate.market.amount_formatting import in_credits
 from quorate.market.juries import undisclosed
 from quorate.market.matching import term_ms
 from quorate.market.offer_fit import require_showable
-from quorate.model.demands import OWN_SEQUENCER, operators_named
+from quorate.model.demands import OWN_SEQUENCER, THIN_POOL, operators_named
 from quorate.model.job import NO_PRIORITY, Job, JobCore
 from quorate.model.job_parts.resources import require_enough_bandwidth
 from quorate.model.network import LIMITS_MAX, TERM_MS_MAX, Genesis, check_caps
@@ -205,6 +205,12 @@ def require_compatible_options(core: JobCore) -> None:
             "the job requests an attestation or specific enclave code, but its privacy tier does not use an enclave",
             field=field,
             fix="pass --privacy enclave",
+        )
+    if THIN_POOL in core.demands.allow and not core.proof.is_check:
+        raise ContradictoryOptions(
+            f"{THIN_POOL} is a rule of the proof method confirm, but this job has {core.proof.method}",
+            field="allow",
+            fix=f"omit --allow {THIN_POOL}",
         )
     operators_named(core.demands.operators)
     _check_purchase_mode(core)

@@ -25,6 +25,7 @@ from quorate.market.offer_fit import misfit
 from quorate.market.pricing import (
     NO_METER,
     Meter,
+    count_affordable_places,
     escrow_micro,
     meter_of,
     price,
@@ -35,7 +36,7 @@ from quorate.market.pricing import (
 )
 from quorate.model.agreement import RosterEntry
 from quorate.model.buying import ANSWER_MS, FIRM, NOW
-from quorate.model.demands import Proof, ProofMethod
+from quorate.model.demands import THIN_POOL, Proof, ProofMethod
 from quorate.model.job import JobCore
 from quorate.model.job_parts.model_split import SplitTerms, split_lines
 from quorate.model.offer import Offer, Prices
@@ -57,6 +58,7 @@ from quorate.receipt.trust_assumptions import (
     list_kind_caveats,
 )
 from quorate.verify import methods
+from quorate.verify.check.evidence import CheckTerms
 from quorate.verify.methods import method_of
 
 PROGRAM_SEEN = "Program and arguments are not sealed: the requester's node and every assigned provider can read them."
@@ -113,7 +115,8 @@ def build_quote(
     proof = method_of(request.job.core.proof).agreed(request.genesis)
     meter = meter_of(request.job)
     session = tier_of(core).public.session(core, program)
-    listed = [] if isinstance(found, NoMatch) else [offers[entry.provider] for entry in found.roster.entries]
+    entries = [] if isinstance(found, NoMatch) else [entry for entry in found.roster.entries if entry.can_be_asked]
+    listed = [offers[entry.provider] for entry in entries]
     common: dict[str, Any] = {
         "session": session,
         "seals_program": bool(core.sealed_modules),
@@ -142,15 +145,20 @@ def build_quote(
     least, most = compute_price_range(core, terms.proof, listed, meter)
     run_least, run_most = compute_price_range(core, terms.proof, listed, replace(meter, is_proved=False))
     spend = spend_at_most(terms)
+    places = method_of(terms.proof).places
+    most = min(most, places * terms.price_max_micro)
+    if terms.proof.is_check:  # a dispute pays a majority
+        agreeing = min(count_affordable_places(terms, core.budget_micro), CheckTerms.of(core, found.roster).enough)
+        most = run_most = most + (agreeing - places) * terms.price_max_micro
     return Quote(
         error="",
         detail="",
         needed_micro=0,
         least_micro=min(least, method_of(terms.proof).least * terms.price_max_micro),
-        most_micro=min(most, method_of(terms.proof).places * terms.price_max_micro),
+        most_micro=most,
         proving_least_micro=least - run_least,
-        proving_most_micro=most - run_most,
-        attempts_micro=spend - method_of(terms.proof).places * terms.price_max_micro,
+        proving_most_micro=max(0, most - run_most),
+        attempts_micro=spend - places * terms.price_max_micro,
         bond_micro=terms.bond_micro,
         surety_micro=surety_micro(core, request.genesis),
         bond_fees_micro=fees_micro(core, request.genesis, terms),
@@ -158,9 +166,7 @@ def build_quote(
         rounds=terms.rounds,
         reserves=terms.reserves,
         engine=terms.engine,
-        offers=tuple(
-            _describe_offer(core, entry, priced(core, offers[entry.provider]), meter) for entry in found.roster.entries
-        ),
+        offers=tuple(_describe_offer(core, entry, priced(core, offers[entry.provider]), meter) for entry in entries),
         risk=estimate_risk(core, found, colluders_per_mille),
         **common,
     )
@@ -385,6 +391,7 @@ def _list_caveats(core: JobCore) -> tuple[str, ...]:
         *tier.words.caveats,
         *list_kind_caveats(core, SHOWN),
         SHOWN["named_files"] if core.votes_on_files else "",
+        SHOWN["thin_pool"] if THIN_POOL in core.demands.allow else "",
     )
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from math import ceil, isinf
 
 from msgspec.structs import replace
 
@@ -21,6 +22,9 @@ from quorate.model.responses.views import Risk
 from quorate.model.units import ROUNDS_MAX
 from quorate.privacy.tiers import tier_of
 from quorate.verify import collusion_odds
+from quorate.verify.check.evidence import CheckTerms
+from quorate.verify.check.odds import CERTAIN_PPB, compute_odds, count_colluders
+from quorate.verify.check.user_checks import DISTRUST_CHECKS
 from quorate.verify.collusion_odds import Odds, compute_worst_wrong_ppb, panel_odds
 from quorate.verify.methods import method_of
 from quorate.verify.patient_odds import Vote, count_two_thirds, estimate_patient_ppb
@@ -45,9 +49,11 @@ def estimate_risk(core: JobCore, found: Match, colluders_per_mille: int) -> Risk
     thousandths.
     """
     proof = found.agreement.proof
+    if proof.is_check:
+        return _estimate_check_risk(core, found, colluders_per_mille)
     rounds = found.agreement.rounds
     pool = operators(found.roster)
-    colluders = min(pool, -(-pool * colluders_per_mille // 1000))
+    colluders = count_colluders(pool, colluders_per_mille)
     by_price = False
     weights = _list_weights(found)
     if core.call:
@@ -85,6 +91,37 @@ def estimate_risk(core: JobCore, found: Match, colluders_per_mille: int) -> Risk
         by_price=by_price,
     )
     return risk if core.call or by_price else _add_load_risk(risk, core, found, weights)
+
+
+def _estimate_check_risk(core: JobCore, found: Match, colluders_per_mille: int) -> Risk:
+    """The odds of a check hold whoever is busy or asleep. A minority can delay it, but not stop it."""
+    terms = CheckTerms.of(core, found.roster)
+    pool = len(terms.weights)
+    colluders = count_colluders(pool, colluders_per_mille)
+    odds = compute_odds(terms.weights, colluders, terms.copies, terms.allows_thin_pool)
+    sleepers = {listing.offer.provider for listing in found.sleepers}
+    awake = {one.operator for one in found.roster.entries if one.can_be_asked and one.provider not in sleepers}
+    premise = f"If {colluders} of the {pool} operators here {'lies' if colluders == 1 else 'collude'}"
+    if isinf(odds.mean):
+        sentence = f"{premise}, they can get any result accepted."
+    elif odds.mean:
+        sentence = (
+            f"{premise}, at most {odds.mean:.2g} of any {DISTRUST_CHECKS:,} of your results are wrong on average."
+        )
+    else:
+        sentence = f"{premise}, no wrong result is accepted."
+    wrong_ppb = round(odds.of_one_job * CERTAIN_PPB)
+    return Risk(
+        operators=pool,
+        colluders=colluders,
+        colluders_per_mille=colluders_per_mille,
+        wrong_ppb=wrong_ppb,
+        stall_ppb=CERTAIN_PPB * (pool - colluders < terms.enough),
+        sentence=sentence,
+        worst_wrong_ppb=wrong_ppb,
+        mean_wrong_ppb=None if isinf(odds.mean) else ceil(odds.mean * CERTAIN_PPB),
+        asleep=tuple(sorted(set(terms.operators.values()) - awake)),
+    )
 
 
 def _add_load_risk(risk: Risk, core: JobCore, found: Match, weights: list[int]) -> Risk:
@@ -143,14 +180,14 @@ def _compute_worst_ppb(core: JobCore, found: Match, weights: list[int], colluder
     terms = found.agreement
     method = method_of(terms.proof)
 
-    def compute_odds(pool: int, count: int, _: int) -> Odds:
+    def compute_vote_odds(pool: int, count: int, _: int) -> Odds:
         if caps_substitutes(core):
             late = LATE_SUBSTITUTES_MAX
             return Odds(compute_worst_wrong_ppb(pool, count, method.places, method.least, terms.rounds, late), 0)
         candidates = min(pool, terms.rounds * method.places + terms.reserves)  # each of them can become a member
         return collusion_odds.odds(pool, count, candidates, method.least, 1)
 
-    return _compute_weighted_odds(found, weights, colluders, compute_odds).wrong_ppb
+    return _compute_weighted_odds(found, weights, colluders, compute_vote_odds).wrong_ppb
 
 
 def _list_weights(found: Match) -> list[int]:
@@ -174,12 +211,12 @@ def _compute_weighted_odds(
     highest = weights[-1]
     honest, part = divmod(sum(weights[: len(weights) - colluders]), highest)
 
-    def compute_odds(count: int) -> Odds:
+    def compute_vote_odds(count: int) -> Odds:
         pool = min(len(weights), max(places, count))
         return odds_of(pool, colluders, min(found.agreement.rounds, pool // places))
 
-    fewer = compute_odds(colluders + honest)
-    more = compute_odds(colluders + honest + 1)
+    fewer = compute_vote_odds(colluders + honest)
+    more = compute_vote_odds(colluders + honest + 1)
     between = (low - (low - high) * part // highest for low, high in zip(fewer, more, strict=True))
     # A smaller pool has fewer rounds, in which colluders could also win.
-    return Odds(*map(max, between, compute_odds(len(weights))))
+    return Odds(*map(max, between, compute_vote_odds(len(weights))))

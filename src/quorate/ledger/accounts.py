@@ -16,6 +16,7 @@ from quorate.ledger.penalties.uptime_penalties import describe_uptime
 from quorate.ledger.rate_limits import MOVES, OFFERS, consume_quota
 from quorate.ledger.reputation import get_score
 from quorate.ledger.rule import BlockContext, Done, Incoming
+from quorate.ledger.sleepers import note_offer
 from quorate.ledger.stakes import list_hosted_services, start_unbonding
 from quorate.ledger.state import NO_UPTIME, RETAIN_MS, State, credit_account, replace, with_account, withdraw_offers
 from quorate.ledger.status_codes import Refusal, Status, refuse_if
@@ -195,7 +196,7 @@ def post_offer(state: State, call: Incoming[PostOffer]) -> Done:
     refuse_if(len(live) >= OFFERS_MAX, Status.TOO_MANY_OFFERS, str(OFFERS_MAX))
     check_signatures((signed,), call.verify)
     state = with_account(consume_quota(state, OFFERS, call.signer), call.signer, offers=(*live, key))
-    return Done(replace(state, offers=state.offers.put(key, offer)))
+    return Done(note_offer(replace(state, offers=state.offers.put(key, offer)), offer))
 
 
 def withdraw_offer(state: State, call: Incoming[WithdrawOffer]) -> Done:

@@ -17,7 +17,7 @@ from typing import TypeAlias
 
 import msgspec
 
-from quorate.cohort.selection import agreed_order, draw_seed, wrapped_members
+from quorate.cohort.selection import agreed_order, draw_seed, list_members
 from quorate.crypto.digests import body_digest, digest
 from quorate.errors import PeerError
 from quorate.ledger.status_codes import PRECEDENCE, Refusal, Status, refuse_if
@@ -29,6 +29,7 @@ from quorate.model.offer import Prices
 from quorate.model.serialization.codec import V, decode
 from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import Digest, NodeId
+from quorate.verify.check.evidence import CheckTerms
 from quorate.verify.claims import is_valid_opening
 from quorate.verify.methods import method_of
 
@@ -52,7 +53,8 @@ class JudgedTerms(msgspec.Struct, frozen=True):
 
     `members` are the providers that may be assigned, in draw order, and `prices` are from their offers. `proved` has
     the commitments of claims that the ledger itself has verified, and `refuted` the members with a claim that it has
-    disproved. `proved` does not name members, because a member can sign many claims.
+    disproved. `proved` does not name members, because a member can sign many claims. Only a job with the proof
+    `confirm` has a `check`.
     """
 
     agreement: Agreement
@@ -62,6 +64,7 @@ class JudgedTerms(msgspec.Struct, frozen=True):
     meter: Meter = NO_METER
     proved: tuple[Digest, ...] = ()
     refuted: tuple[NodeId, ...] = ()
+    check: CheckTerms | msgspec.UnsetType = msgspec.UNSET
 
 
 def build_terms(
@@ -71,21 +74,22 @@ def build_terms(
     prices: Mapping[NodeId, Prices],
     beacon: bytes,
     meter: Meter,
+    check: CheckTerms | msgspec.UnsetType = msgspec.UNSET,
 ) -> JudgedTerms:
     """Draw the providers of a job, and return them with the terms by which their work is judged and paid.
 
     `roster` lists the candidates, `beacon` is the random value for the draw, and `meter` defines how usage is billed.
+    For a check, `prices` may lack the providers that were not asked.
     """
     order = agreed_order(roster, agreement, draw_seed(agreement_id, beacon))
-    members = wrapped_members(
-        order, replicas=method_of(agreement.proof).places, rounds=agreement.rounds, reserves=agreement.reserves
-    )
+    members = list_members(order, agreement)
     return JudgedTerms(
         agreement=agreement,
         agreement_id=agreement_id,
         members=members,
-        prices={member: prices[member] for member in members},
+        prices={member: prices[member] for member in members if not check or member in prices},
         meter=meter,
+        check=check,
     )
 
 
@@ -234,6 +238,9 @@ class _Draft:
             elif isinstance(item, RoundClose):
                 for member in item.members:
                     self._bind_to_round(member, item.round)
+        if check := self._terms.check:
+            operators = set(map(check.operators.get, self._round_of))
+            refuse_if(len(operators) < len(self._round_of), Status.FORMER_MEMBER, "two machines of one operator")
 
     def _bind_to_round(self, member: NodeId, number: int) -> None:
         """Record that `member` committed in round `number`. Raise Refusal if it did so in another round."""
@@ -337,6 +344,7 @@ def check_close_shape(terms: JudgedTerms, place: Mapping[NodeId, int], close: Ro
     draw order. `place` maps each member to its position in the draw."""
     members = close.members
     proof = terms.agreement.proof
+    refuse_if(proof.is_check, Status.CLOSE_MALFORMED, "a check has no closing")
     where = [place[member] for member in members]
     shaped = len(members) == len(close.commits) > 0 and all(low < high for low, high in pairwise(where))
     refuse_if(not shaped, Status.CLOSE_MALFORMED, "members and commitments, each once, in draw order")

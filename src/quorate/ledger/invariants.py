@@ -146,7 +146,7 @@ def _list_escrow_violations(state: State, escrow: Escrow) -> list[str]:
         if escrow.balance_micro or escrow.deposit_micro or escrow.deposits or escrow.pending:
             violations.append("settled, not empty")
         paid = sum(item.amount_micro for item in escrow.settlement.payments if item.reason not in ("slash", "transfer"))
-        if paid > escrow.opened.escrow_micro:
+        if paid > escrow.opened.escrow_micro + (escrow.added_micro or 0):
             violations.append("paid more than it held")
     else:
         taken = state.jobs.get(escrow.agreement.job)

@@ -8,6 +8,7 @@ A ballot is one round's evidence: a *seat* for each commitment, and the *closing
 - With `pays_split_vote`, if no round is accepted, the most common votes of the last split round earn the price.
 - After a Cancel, a signed commitment earns the attempt fee, opened or not (R6), and so does a run that had started.
 - If no round is accepted, a member that reported its usage earns the price of that usage instead (`use_reports`).
+- A check has one round and no closing (`verify.check.evidence`). Its bill for time is capped (`cap_padding`).
 - The rest goes back to the requester, with its bond.
 
 An accepted round is paid only if its result was delivered. The proof is a DeliveryAck for the ciphertext of an agreeing
@@ -27,12 +28,13 @@ from quorate.crypto.digests import value_digest
 from quorate.ledger.ballots import Ballot, Ballots, JudgedTerms, Seat, Verify, gather_ballots
 from quorate.ledger.rule import BlockContext
 from quorate.ledger.status_codes import Status, refuse_if
-from quorate.market.pricing import Usage, attempt_pay, billed, billed_split, member_pay
+from quorate.market.pricing import Usage, attempt_pay, billed, billed_split, cap_padding, member_pay
 from quorate.model.claim import Opening, Vote
 from quorate.model.settlement import CallSettled, Payment, ReputationEvent, Settlement
 from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import COHORT_MAX, Digest, MicroCredits, Millis, NodeId
 from quorate.model.verdict import Tally, Verdict
+from quorate.verify.check.evidence import tally_check
 from quorate.verify.claims import needs_check
 from quorate.verify.methods import method_of
 from quorate.verify.split_votes import is_scattered, list_leading_voters, list_split_voters
@@ -74,6 +76,8 @@ def select_counted_members(terms: JudgedTerms, ballot: Ballot) -> tuple[tuple[No
     These are the members in the closing. Without a closing, they are the first in draw order that committed.
     """
     proof = terms.agreement.proof
+    if terms.check:
+        return tuple(seat.member for seat in ballot.seats), proof.replicas
     if ballot.close:
         width = method_of(proof).width(ballot.number, ballot.close.audit_seed, ballot.close.commits[0])
         return ballot.close.members, width
@@ -90,6 +94,8 @@ def tally_round(terms: JudgedTerms, ballot: Ballot, received: AcknowledgedResult
     """
     seats = (seat for seat in ballot.seats if _is_countable(terms, ballot, seat, received))
     openings = {seat.member: seat.opening for seat in seats if seat.opening}
+    if terms.check:
+        return tally_check(terms.check, [seat.member for seat in ballot.seats], [*openings.values()], bool(received))
     if ballot.close or openings:
         members, width = select_counted_members(terms, ballot)
         return tally_openings(ballot.number, members, openings, terms.agreement.proof, width)
@@ -234,6 +240,8 @@ def _price_agreed_members(terms: JudgedTerms, ballot: Ballot, round_tally: Tally
         seat.member: seat.opening.body for seat in ballot.seats if seat.member in round_tally.agreed and seat.opening
     }
     usage = billed(list(agreed.values()), terms.meter)
+    if terms.check:
+        usage = cap_padding(usage, list(agreed.values()))
     for member in agreed:
         yield _compute_price_due(terms, member, usage)
 
@@ -293,7 +301,8 @@ def examine_evidence(
     members or move the money of a contract.
 
     An accepted round must show its closing. A DeliveryAck names only a result, so without the closing any drawn member
-    could sign a claim with that result and any bill, and be paid for it.
+    could sign a claim with that result and any bill, and be paid for it. A check needs none, because only the
+    requester's side may settle it.
 
     Proofs that the ledger has checked count only in a forced round, so that a receipt can recompute what a Settle pays.
     """
@@ -304,7 +313,7 @@ def examine_evidence(
     refuse_if(numbers != [*range(1, len(numbers) + 1)], Status.ROUND_MISSING)
     ruling = judge_ballots(msgspec.structs.replace(terms, proved=()), ballots)
     refuse_if(ruling.verdict.accepted and not ruling.paid, Status.NOT_DELIVERED)
-    is_unclosed = ruling.paid and ballots.rounds[len(ruling.verdict.rounds) - 1].close is None
+    is_unclosed = ruling.paid and not terms.check and ballots.rounds[len(ruling.verdict.rounds) - 1].close is None
     refuse_if(is_unclosed, Status.ROUND_MISSING, "the closing of the accepted round")
     return Examined(ballots, ruling)
 

@@ -47,6 +47,7 @@ from quorate.model.settlement import Settlement
 from quorate.model.signing.identity import KeyBundle
 from quorate.model.units import DAY_MS, Digest, JobId, MicroCredits, NodeId
 from quorate.model.users.key_recovery import NO_KEY_RECORD, KeyRecord
+from quorate.verify.check.evidence import CheckTerms
 
 RETAIN_MS = DAY_MS
 NEVER_MS = 1 << 62
@@ -99,6 +100,13 @@ class PayoutOrder(msgspec.Struct, frozen=True):
     due_micro: int
 
 
+class PoolRecord(msgspec.Struct, frozen=True):
+    """Until when a provider's offers were to be valid, and until when it counts in the pool of checks without one."""
+
+    offered_ms: int
+    counted_ms: int
+
+
 class Account(msgspec.Struct, frozen=True):
     """An account with its keys, money and offers.
 
@@ -131,6 +139,7 @@ class Account(msgspec.Struct, frozen=True):
     upload: Upload | msgspec.UnsetType = msgspec.UNSET
     sureties: tuple[Surety, ...] | msgspec.UnsetType = msgspec.UNSET
     payout_order: PayoutOrder | msgspec.UnsetType = msgspec.UNSET
+    pool: PoolRecord | msgspec.UnsetType = msgspec.UNSET
 
     def bound_micro(self, now_ms: int) -> int:
         """Return how much of the stake is locked, at the Unix time `now_ms`, for the higher bonds of jobs."""
@@ -262,6 +271,8 @@ class Escrow(msgspec.Struct, frozen=True):
     surety: Surety | msgspec.UnsetType = msgspec.UNSET
     deposits: tuple[Deposit, ...] | msgspec.UnsetType = msgspec.UNSET
     """Set only while the escrow is open. `balance_micro` does not include them."""
+    added_micro: int | msgspec.UnsetType = msgspec.UNSET
+    """What a check has added to the escrow since it was opened."""
 
     @property
     def agreement(self) -> Agreement:
@@ -296,6 +307,7 @@ class Undrawn(msgspec.Struct, frozen=True):
     meter: Meter = NO_METER
     pledge_micro: int = 0
     surety: Surety | msgspec.UnsetType = msgspec.UNSET
+    check: CheckTerms | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def deposit_micro(self) -> int:
@@ -306,6 +318,15 @@ class Undrawn(msgspec.Struct, frozen=True):
     def held_micro(self) -> int:
         """The micro-credits that are held: the price, plus any deposit for a contract."""
         return self.price_micro + self.deposit_micro
+
+
+class PostedLead(msgspec.Struct, frozen=True):
+    """The first commitment of a check whose order is not drawn yet. `key` identifies the transaction that posted it."""
+
+    agreement: Digest
+    lead: NodeId
+    commitment: Digest
+    key: bytes
 
 
 class Taken(msgspec.Struct, frozen=True):
@@ -477,7 +498,7 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     - `used` counts this hour's uses of quotas (`ledger.rate_limits`). `active_hours` counts the hours that had a block.
     - `ids` maps the short ids that contracts use to the ids of accounts and contracts.
     - `undrawn` (escrows), `undrawn_panels` (contracts, with the requesting transactions) and `undrawn_services` (by
-      signer and transaction id) wait for a draw in the next block.
+      signer and transaction id) and `posted_leads` wait for a draw in the next block.
     - `changes` has the membership changes by number. `service_names` has the services that have not ended.
     - `roll` is the latest roll call (a liveness check); an answer to it counts for all earlier ones too.
     - `scores` has the changed reputation scores by operator, and `lost_scores` those that appeals could restore, oldest
@@ -539,6 +560,7 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     proposals: tuple[Proposal, ...] = ()
     treasury_micro: int | None = None
     """None while the treasury is an account (`ledger.treasury`)."""
+    posted_leads: tuple[PostedLead, ...] = ()
 
     @property
     def protocol(self) -> int:
@@ -568,7 +590,7 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def awaits_block(self) -> bool:
         """Whether a job, contract or web service waits for the next block's randomness to have its providers drawn."""
-        return bool(self.undrawn or self.undrawn_panels or self.undrawn_services)
+        return bool(self.undrawn or self.undrawn_panels or self.undrawn_services or self.posted_leads)
 
     def bundle(self, account: NodeId) -> KeyBundle | None:
         """Return the current keys of `account` for checking signatures, or None if it is not registered."""

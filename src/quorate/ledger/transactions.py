@@ -12,7 +12,7 @@ from quorate.crypto.digests import body_digest
 from quorate.errors import MalformedBytes
 from quorate.ledger import accounts, anchors, channels, contract_panels, contracts
 from quorate.ledger.anonymity import notes, shielded_payouts, tickets
-from quorate.ledger.escrows import escrow, escrow_close, forced_rounds, liveness_challenges, proofs
+from quorate.ledger.escrows import checks, escrow, escrow_close, forced_rounds, liveness_challenges, proofs
 from quorate.ledger.hosting import service_bills, services
 from quorate.ledger.membership import (
     governance,
@@ -26,6 +26,7 @@ from quorate.ledger.penalties import slashing
 from quorate.ledger.rule import AuthenticatedTx, Done, Incoming
 from quorate.ledger.state import State
 from quorate.model import transaction
+from quorate.model.checks import DrawConfirmers, ExtendEscrow
 from quorate.model.history.anchor import Anchor
 from quorate.model.networks.governance import Approve, NameDesk, Propose
 from quorate.model.networks.upgrade import Upgrade
@@ -75,6 +76,8 @@ _ROWS: tuple[Row[Any], ...] = (
     Row(transaction.PostOffer, accounts.post_offer, is_new_work=True, is_closed_to_removed=True),
     Row(transaction.WithdrawOffer, accounts.withdraw_offer),
     Row(transaction.OpenEscrow, escrow.open_escrow, is_new_work=True, is_closed_to_removed=True, awaits_draw=True),
+    Row(DrawConfirmers, checks.post_lead, awaits_draw=True),
+    Row(ExtendEscrow, checks.extend_escrow),
     Row(transaction.Settle, escrow_close.settle_agreement),
     Row(transaction.Cancel, escrow_close.cancel_agreement),
     Row(ReportUse, escrow_close.report_use),

@@ -7,6 +7,8 @@ The result is the *roster*: the candidates, sorted by provider, each with its we
 the median lowers that weight (`market.price_weights`), and in a vote so does a size below it (`market.vote_weights`).
 Roster and budget limit the rounds and substitutes (rule R7).
 
+A check keeps sleeping and expensive operators in its roster (`market.check_pool`), and no score changes its weights.
+
 For a contract call, the ledger chooses the members (the contract's *panel*). The agreement covers the prices that the
 ledger reports for the panel, so the budget removes no offer. Until a panel exists, the fitting offers give an estimate.
 """
@@ -29,6 +31,14 @@ from quorate.execute.engine import RELEASED_ENGINE, UNRELEASED
 from quorate.execute.kinds import agreed_engine
 from quorate.market.amount_formatting import above_budget, in_credits
 from quorate.market.bonds import fee_micro, surety_micro
+from quorate.market.check_pool import (
+    Absentee,
+    Silent,
+    add_silent_entries,
+    describe_unknown_majority,
+    find_highest_prices,
+    select_silent,
+)
 from quorate.market.crash_bills import extend_term_ms
 from quorate.market.local_reputation import GATE, STRANGER, left_out
 from quorate.market.offer_book import Listing
@@ -38,10 +48,11 @@ from quorate.market.outlier_filter import TOO_DEAR, common_engine, dear_above, n
 from quorate.market.price_weights import DEAR_BELOW_PPM, FULL_PPM, compute_price_factors
 from quorate.market.pricing import job_price_at_most, meter_of, pays_split_vote, price_at_most, priced, term_ms_least
 from quorate.market.shortage_report import absent_operator, too_few
-from quorate.market.slot_waits import caps_substitutes, may_prefer_idle_providers
+from quorate.market.slot_waits import TERM_MARGIN_MS, caps_substitutes, may_prefer_idle_providers, waits_for_sleepers
 from quorate.market.vote_weights import cap_at_median, compute_size_factors
 from quorate.model.agreement import Agreement, Roster, RosterEntry
-from quorate.model.demands import Timeouts
+from quorate.model.checks import SLEEP_MS_MAX
+from quorate.model.demands import THIN_POOL, Timeouts
 from quorate.model.job import Job, JobCore
 from quorate.model.network import Genesis, Windows
 from quorate.model.offer import Prices
@@ -50,6 +61,7 @@ from quorate.model.sentences.unreachable_advice import NO_PROVIDERS, UNREACHABLE
 from quorate.model.signing.identity import POST_QUANTUM, Suite
 from quorate.model.units import ROUNDS_MAX, Digest, JobId, MicroCredits, Millis, NodeId
 from quorate.privacy.tiers import tier_of
+from quorate.verify.check.counting import count_enough
 from quorate.verify.methods import method_of
 
 OPENING_MARGIN_MS = 10_000
@@ -85,6 +97,7 @@ class Scores(NamedTuple):
     suite. `absence` returns why a provider is unreachable, or "". `unheard` lists providers whose offers are on the
     ledger but never reached this node. `answer_ms` has response times, and `experience` gives this node's private
     scores of operators; one below `GATE` is bad. `refused` returns the offers that the node's policy rejects for a job.
+    Only a check counts the `absentees`.
     """
 
     reputation: Mapping[NodeId, int]
@@ -96,6 +109,7 @@ class Scores(NamedTuple):
     experience: Callable[[JobCore], Callable[[str], int]] = lambda core: lambda operator: STRANGER
     refused: Callable[[JobCore, Sequence[Listing]], Mapping[NodeId, Removal]] = lambda core, listings: {}
     free_stakes: Mapping[NodeId, int] = MappingProxyType({})  # in micro-credits
+    absentees: Mapping[NodeId, Absentee] = MappingProxyType({})
 
 
 class Removal(NamedTuple):
@@ -113,12 +127,15 @@ class Removal(NamedTuple):
 
 class Match(NamedTuple):
     """The terms of a job. `price_factors` has the factors by which prices have lowered the weights of the roster, in
-    parts per million. It is empty for a job whose draw does not weigh prices."""
+    parts per million. It is empty for a job whose draw does not weigh prices. A check also has the `sleepers`' last
+    offers, and the `highest` of each price."""
 
     agreement: Agreement
     roster: Roster
     removed: tuple[Removal, ...]
     price_factors: Mapping[NodeId, int] = MappingProxyType({})
+    sleepers: tuple[Listing, ...] = ()
+    highest: Prices | None = None
 
     def is_dear(self, provider: NodeId) -> bool:
         """Return whether the provider is so expensive that it must get no extra jobs for being idle."""
@@ -137,6 +154,8 @@ class NoMatch(NamedTuple):
 
 def match(request: MatchRequest, listings: Sequence[Listing], scores: Scores) -> Match | NoMatch:
     """Return the terms on which this job can run now, or the reason why it cannot."""
+    if request.job.core.proof.is_check:
+        return _match_check(request, listings, scores)
     passed, removed, _ = _filter_offers(request, listings, scores)
     removed[:0] = (
         Removal(provider, UNREACHABLE, why) for provider in scores.unheard if (why := scores.absence(provider))
@@ -160,9 +179,56 @@ def match(request: MatchRequest, listings: Sequence[Listing], scores: Scores) ->
     return terms_among(request, fitting, scores, removed)
 
 
+def _match_check(request: MatchRequest, valid: Sequence[Listing], scores: Scores) -> Match | NoMatch:
+    core = request.job.core
+    usable = {key: last for key, one in scores.absentees.items() if (last := one.get_usable_offer(request.now_ms))}
+    listings = (*valid, *usable.values())
+    awake = {_provider(item) for item in valid if not scores.absence(_provider(item))}
+    patient = scores._replace(
+        reputation={**{key: one.reputation for key, one in scores.absentees.items()}, **scores.reputation},
+        absence=lambda provider: "",
+        answer_ms={key: answer_ms for key, answer_ms in scores.answer_ms.items() if key in awake},
+        experience=Scores({}, {}).experience,  # distrust takes the place of private scores
+    )
+    passed, removed, _ = _filter_offers(request, listings, patient)
+    if absent := absent_operator(core, listings):
+        return NoMatch("CohortTooLarge", absent, tuple(removed))
+    alike = _filter_group(request, [item._replace(offer=priced(core, item.offer)) for item in passed])
+    fitting, others = _fill_roster(request, alike.listings)
+    removed += sorted(alike.removed) + others
+    if alike.divided:
+        return NoMatch("CohortTooLarge", alike.divided, tuple(removed))
+    if awake.isdisjoint(map(_provider, fitting)):  # more likely this node is cut off than everybody asleep
+        removed += [Removal(key, UNREACHABLE, why) for key in map(_provider, fitting) if (why := scores.absence(key))]
+        fitting = []
+    if operators(fitting) < core.proof.replicas:
+        detail = too_few(core, operators(fitting), listings, [removal.rule for removal in removed])
+        return NoMatch("CohortTooLarge", detail if listings or removed else NO_PROVIDERS, tuple(removed))
+    kept = {removal.provider for removal in removed if removal.rule in ("price", "expired")}
+    unknown = [Silent(*one[:3]) for key, one in scores.absentees.items() if key not in usable and one.may_fit(core)]
+    pool = [*unknown, *(Silent.of(item) for item in listings if _provider(item) in kept)]
+    silent = select_silent(fitting, pool)
+    size = operators(fitting) + len(silent)
+    enough = count_enough(size, core.proof.replicas, THIN_POOL in core.demands.allow)
+    if operators(fitting) < enough:
+        return NoMatch("CohortTooLarge", describe_unknown_majority(silent, size), tuple(removed))
+    found = _within_budget(request, fitting, enough)
+    removed += found.removed
+    if found.terms is None:
+        return NoMatch("UnaffordableJob", found.detail, tuple(removed), found.needed_micro)
+    factors = compute_price_factors(request.job, fitting)
+    equal = Scores(dict.fromkeys(map(_provider, fitting), SCORE_MAX), {})
+    entries = _weigh_roster(found.roster, equal, factors, compute_size_factors(fitting))
+    silent = select_silent(found.roster, [*silent, *map(Silent.of, fitting)])
+    roster = Roster(network=request.network, entries=add_silent_entries(entries, silent))
+    sleepers = tuple(item for item in found.roster if _provider(item) in usable)
+    agreement = _build_agreement(request, found.roster, roster, found.terms)
+    return Match(agreement, roster, tuple(removed), factors, sleepers, find_highest_prices(found.roster))
+
+
 def terms_among(request: MatchRequest, fit: list[Listing], scores: Scores, excluded: list[Removal]) -> Match | NoMatch:
     """Return the terms for the offers in `fit`, which are sorted, priced, and have passed all rules but the budget."""
-    found = _within_budget(request, fit)
+    found = _within_budget(request, fit, method_of(request.job.core.proof).places)
     removed = excluded + found.removed
     if found.terms is None:
         return NoMatch("UnaffordableJob", found.detail, tuple(removed), found.needed_micro)
@@ -313,6 +379,8 @@ def term_ms(timeouts: Timeouts, runs: int, windows: Windows) -> Millis:
 
 
 def _check_expiry(request: MatchRequest, listing: Listing, scores: Scores) -> str:
+    if listing.offer.provider in scores.absentees:  # only a check lists such an offer
+        return ""
     left = listing.offer.expires_ms - request.now_ms
     return f"has an offer that expires in {max(left, 0)} ms" if left <= OPENING_MARGIN_MS else ""
 
@@ -535,15 +603,16 @@ def _worst_case(request: MatchRequest, tariffs: Sequence[Prices], rounds: int) -
 def _payable(request: MatchRequest, roster: Sequence[Listing]) -> _WorstCase | None:
     """Return the cost with as many rounds as roster and budget allow, or None if the budget does not cover one
     round."""
-    rounds_max = 1 if tier_of(request.job.core).is_joint else ROUNDS_MAX
+    rounds_max = 1 if tier_of(request.job.core).is_joint or request.job.core.proof.is_check else ROUNDS_MAX
     allowed = min(rounds_max, operators(roster) // method_of(request.job.core.proof).places)
     tariffs = _tariffs(roster)
     offered = (_worst_case(request, tariffs, rounds) for rounds in range(allowed, 0, -1))
     return next((terms for terms in offered if terms.total_micro <= request.job.core.budget_micro), None)
 
 
-def _within_budget(request: MatchRequest, fitting: Sequence[Listing]) -> _Affordable:
-    """Remove the most expensive offers until the budget covers the worst-case cost of one round."""
+def _within_budget(request: MatchRequest, fitting: Sequence[Listing], least: int) -> _Affordable:
+    """Remove the most expensive offers until the budget covers the worst-case cost of one round. `least` operators must
+    remain."""
     budget, width = request.job.core.budget_micro, method_of(request.job.core.proof).places
     roster = list(fitting)
     excluded: list[Removal] = []
@@ -552,7 +621,7 @@ def _within_budget(request: MatchRequest, fitting: Sequence[Listing]) -> _Afford
             roster, key=lambda item: (_cost(request, item) + item.offer.prices.attempt_micro, _provider(item))
         )
         rest = [item for item in roster if item is not costliest]
-        if _count_positions(request, rest) < width:
+        if _count_positions(request, rest) < least:
             needed = _worst_case(request, _tariffs(roster), 1).total_micro
             return _Affordable(roster, None, excluded, above_budget("job", needed, budget), MicroCredits(needed))
         run, attempt = in_credits(_cost(request, costliest)), in_credits(costliest.offer.prices.attempt_micro)
@@ -582,6 +651,8 @@ def _build_agreement(
     tier = tier_of(request.job.core)
     width, runs = method_of(core.proof).places, method_of(core.proof).runs_in_a_row(terms.rounds)
     term = extend_term_ms(term_ms(core.timeouts, runs, genesis.windows), core, request.protocol, runs, genesis)
+    if core.proof.is_check and waits_for_sleepers(core.timeouts):
+        term = Millis(max(term, min(SLEEP_MS_MAX, genesis.term_ms_max) - core.timeouts.match_ms - TERM_MARGIN_MS))
     return Agreement(
         network=request.network,
         job=request.job_id,
@@ -590,7 +661,7 @@ def _build_agreement(
         roster=remembered_digest(roster),
         proof=method_of(core.proof).agreed(genesis),
         rounds=terms.rounds,
-        reserves=0 if tier.is_joint else min(width, operators(listings) - terms.rounds * width),
+        reserves=0 if tier.is_joint or core.proof.is_check else min(width, operators(listings) - terms.rounds * width),
         results=tier.results,
         by_neighbourhood=tier.is_joint,
         attested=bool(tier.enclave),

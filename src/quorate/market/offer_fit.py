@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from quorate.errors import TooLarge, UserError
 from quorate.model.agreement import Agreement, Roster
+from quorate.model.checks import SLEEP_MS_MAX
 from quorate.model.contracts.contract import BYTECODE_BYTES_MAX
 from quorate.model.demands import RAY, Demands
 from quorate.model.dispute import JOB_BYTES_MAX
@@ -21,8 +22,10 @@ from quorate.model.program import Program
 from quorate.model.runs.workspace import SEGMENT_PROTOCOL
 from quorate.model.serialization.codec import encode
 from quorate.model.transaction import PROVED_INPUT_BYTES_MAX
+from quorate.model.units import COHORT_MAX
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
+from quorate.verify.methods.confirm import COPIES_MIN, find_obstacle
 
 
 class Misfit(NamedTuple):
@@ -39,6 +42,11 @@ def misfit(core: JobCore, offer: Offer) -> Misfit | None:
         if sentence := why(core, offer):
             return Misfit(rule, field, sentence)
     return None
+
+
+def compute_usable_until_ms(offer: Offer, terms: Agreement) -> int:
+    """Return until when an escrow with these terms can be opened on the offer. A check may ask sleepers."""
+    return offer.expires_ms + SLEEP_MS_MAX * terms.proof.is_check
 
 
 def unwanted(demands: Demands, operator: str) -> str:
@@ -65,6 +73,8 @@ def broken_terms(job: Job, terms: Agreement, roster: Roster) -> Misfit | None:
         return Misfit("terms", "proof", "the job is for the requester's own node")
     if method_of(terms.proof).is_proved and (why := _unprovable(job, terms)):
         return Misfit("terms", "proof", why)
+    if why := _find_check_violation(job, terms, roster):
+        return Misfit("terms", "proof", why)
     if demands.bond_micro and terms.channel:
         return Misfit("terms", "bond", "a channel binds no stake")
     if len(job.parts) != (terms.proof.replicas if tier.is_joint else 0):
@@ -82,6 +92,19 @@ def broken_terms(job: Job, terms: Agreement, roster: Roster) -> Misfit | None:
     if len({home for _, home in homes}) < terms.proof.replicas:
         return Misfit("terms", "roster", f"the roster has fewer than {terms.proof.replicas} neighbourhoods")
     return None
+
+
+def _find_check_violation(job: Job, terms: Agreement, roster: Roster) -> str:
+    """Return why these are not the terms of a check, or of a job that is none, or ""."""
+    if not terms.proof.is_check:
+        return "" if all(entry.can_be_asked for entry in roster.entries) else "the roster has an entry without an offer"
+    if what := find_obstacle(job.core):
+        return f"a check cannot have {what}"
+    if (terms.rounds, terms.reserves, terms.channel, terms.proof.threshold) != (1, 0, b"", 0):
+        return "a check has one round, and no reserves, channel or threshold"
+    if terms.proof.replicas < COPIES_MIN or len(roster.entries) > COHORT_MAX:
+        return f"a check needs at least {COPIES_MIN} runs, and has at most {COHORT_MAX} providers"
+    return ""
 
 
 def _unprovable(job: Job, terms: Agreement) -> str:

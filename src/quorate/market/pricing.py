@@ -29,10 +29,12 @@ from quorate.model.job import Job, JobCore
 from quorate.model.network import Genesis, Windows
 from quorate.model.offer import PRICED_ROWS, Offer, Prices
 from quorate.model.protocols import rules_among
-from quorate.model.units import AMOUNT_MAX, KIB, MIB, MicroCredits, Millis
+from quorate.model.units import AMOUNT_MAX, COHORT_MAX, KIB, MIB, MicroCredits, Millis
 from quorate.verify.methods import method_of
 
 MEGA_FUEL = 10**6
+PADDING_FACTOR, PADDING_FLOOR_MS = 4, 500
+"""A check pays at most this multiple of its lowest bill for time. A lower bill than the floor counts as the floor."""
 
 
 class Meter(msgspec.Struct, frozen=True):
@@ -123,8 +125,11 @@ def billed_fuel(agreed: Sequence[ClaimBody]) -> int:
 
 
 def pays_split_vote(core: JobCore, offers: Iterable[Offer]) -> bool:
-    """Return whether an agreement with these offers must pay members whose results differ (a *split vote*)."""
-    is_voted = core.program.may_split and method_of(core.proof).places > 1
+    """Return whether an agreement with these offers must pay members whose results differ (a *split vote*).
+
+    A check always must. Its requester gets each result at once, and could have an accomplice contradict the lead.
+    """
+    is_voted = core.proof.is_check or (core.program.may_split and method_of(core.proof).places > 1)
     return is_voted and rules_among(offer.protocol for offer in offers).pays_split_votes
 
 
@@ -140,6 +145,14 @@ def billed(agreed: Sequence[ClaimBody], meter: Meter) -> Usage:
     result_bytes = min(middle(body.result_bytes for body in agreed), meter.result_bytes_max)
     is_proved = meter.is_proved and bool(agreed[0].evidence)
     return Usage(billed_fuel(agreed), seconds, meter.input_bytes + result_bytes, is_proved)
+
+
+def cap_padding(usage: Usage, agreed: Sequence[ClaimBody]) -> Usage:
+    """Return the usage of a check, limited by its lowest bill. Two colluders control the median of three at no risk."""
+    lowest_ms = max(PADDING_FLOOR_MS, min(body.cpu_bucket_ms for body in agreed))
+    if agreed[0].vote.fuel_bucket == BY_PROCESSOR_TIME:
+        usage = usage._replace(fuel=min(usage.fuel, PADDING_FACTOR * lowest_ms * FUEL_PER_CPU_MS))
+    return usage._replace(seconds=min(usage.seconds, PADDING_FACTOR * max(1, min(body.seconds for body in agreed))))
 
 
 def middle(amounts: Iterable[int]) -> int:
@@ -165,8 +178,16 @@ def call_cost(prices: Prices, contract: Contract) -> int:
 def spend_at_most(terms: Agreement) -> MicroCredits:
     """Return the most that the requester may have to pay: every position at the highest price, plus the attempt fees of
     all rounds. The budget must cover it."""
-    width = method_of(terms.proof).places
-    return MicroCredits(width * terms.price_max_micro + width * terms.rounds * terms.attempt_max_micro)
+    return MicroCredits(method_of(terms.proof).places * place_micro(terms))
+
+
+def place_micro(terms: Agreement) -> int:
+    """Return what the escrow holds for each position. A check can add positions, as far as its budget reaches."""
+    return terms.price_max_micro + terms.rounds * terms.attempt_max_micro
+
+
+def count_affordable_places(terms: Agreement, budget_micro: int) -> int:
+    return min(COHORT_MAX, budget_micro // place_micro(terms)) if place_micro(terms) else COHORT_MAX
 
 
 def escrow_micro(terms: Agreement) -> MicroCredits:

@@ -39,6 +39,11 @@ def keeps_waiting_members(timeouts: Timeouts) -> bool:
     return timeouts.wait_ms > 0 or timeouts.transfer_ms >= LONG_TIMEOUT_MS_MIN
 
 
+def waits_for_sleepers(timeouts: Timeouts) -> bool:
+    """Return whether a check may wait for a week. It does unless its user has asked for a shorter wait than usual."""
+    return timeouts.until_start_ms >= SLOT_WAIT_MS
+
+
 def compute_transfer_only_ms(timeouts: Timeouts) -> int:
     """Return the transfer timeout without the default wait for a slot, which it includes before protocol 14."""
     return TRANSFER_MS if timeouts.transfer_ms == SLOT_WAIT_MS else timeouts.transfer_ms
@@ -79,7 +84,7 @@ def caps_substitutes(core: JobCore) -> bool:
     is_firm = core.buy is None or core.buy.hold.kind == FIRM.kind
     has_spare_members = not (core.is_drawn_by_ledger or tier_of(core).is_joint)
     method = method_of(core.proof)
-    is_vote = method.places > 1 and not method.may_reexecute
+    is_vote = method.places > 1 and not method.may_reexecute and not core.proof.is_check
     return is_vote and is_firm and has_spare_members and keeps_waiting_members(core.timeouts)
 
 

@@ -11,6 +11,7 @@ from functools import lru_cache
 
 from quorate.model.agreement import EscrowOpened
 from quorate.model.assignment import Ack, Assignment, Brief, CancelAck, CancelOrder, Started
+from quorate.model.checks import AskClaim, ConfirmersDrawn
 from quorate.model.claim import Commit, Delivery, DeliveryAck, ForwardOpening, Opening, RoundAbort, RoundClose
 from quorate.model.contracts.evm import AskEvmSignature, EvmSignatureGiven
 from quorate.model.dispute import AskCase, AskExhibits, CaseNews, Refuted
@@ -49,6 +50,7 @@ from quorate.model.validators import AskEngine, AskHandovers, EngineAnswer, Hand
 
 _MESSAGES: tuple[type[Value], ...] = (
     Ack,
+    AskClaim,
     Assignment,
     Brief,
     CancelAck,
@@ -90,6 +92,7 @@ _PLAIN: tuple[type[Value], ...] = (
     AskChannel,
     AskScores,
     AskCase,
+    AskClaim,
     AskExhibits,
     AskContract,
     AskEngine,
@@ -174,6 +177,7 @@ _EVENTS: tuple[type[Value], ...] = (
     Anchored,
     ChannelDrawn,
     ChannelOpened,
+    ConfirmersDrawn,
     Deployed,
     EscrowOpened,
     GovernorsChanged,

@@ -16,6 +16,7 @@ from quorate.model.units import (
     ROUNDS_MAX,
     Bytes32,
     Count,
+    Digest,
     Hash,
     Job32,
     Members,
@@ -25,16 +26,23 @@ from quorate.model.units import (
     Word,
 )
 
+NO_OFFER = Digest(bytes(DIGEST_BYTES))
+
 
 class RosterEntry(Part, frozen=True):
     """One valid offer, with the operator and neighbourhood that the ledger records for its provider. `weight` is its
-    weight in the draw, which is computed from load, reputation and price (`market.matching`)."""
+    weight in the draw, which is computed from load, reputation and price (`market.matching`). In a check, an `offer`
+    of zeros marks a provider that counts in the pool, but cannot be asked."""
 
     offer: Hash
     provider: Node
     operator: Word
     neighbourhood: Word  # a group of related operators
     weight: Annotated[int, msgspec.Meta(ge=1, le=1_000_000)]
+
+    @property
+    def can_be_asked(self) -> bool:
+        return self.offer != NO_OFFER
 
 
 class Roster(Value, frozen=True, tag="roster"):

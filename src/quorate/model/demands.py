@@ -9,11 +9,11 @@ import msgspec
 from quorate.errors import InvalidField
 from quorate.model.job_parts.model_split import READABLE
 from quorate.model.network_membership import check_name
-from quorate.model.protocols import Since
+from quorate.model.protocols import CHECK_PROTOCOL, OLDEST, Since
 from quorate.model.serialization.codec import Part
 from quorate.model.units import COHORT_MAX, Count, Measurement, Millis, Ms, Word
 
-ProofMethod = Literal["trust", "rerun", "quorum", "attestation", "spot", "stark", "own"]
+ProofMethod = Literal["trust", "rerun", "quorum", "attestation", "spot", "stark", "own", "confirm"]
 """The registry of proof methods. Each name is a file in `verify/methods/`."""
 ONE_IN_MAX = 1_000_000
 OPERATORS_MAX = 64
@@ -25,6 +25,8 @@ OTHER_BUILD = "other-build"
 """With this word, a job accepts a function that is named like a catalogue model but was built differently."""
 UNTESTED_ENCLAVE = "untested-enclave"
 """A job for enclave hardware needs this word in `demands.allow`."""
+THIN_POOL = "thin-pool"
+"""With this word, a check accepts a result on which over a third of the operators agree, if nobody differs."""
 CUT_TEXT = "cut-text"
 """With this word, the client gives a model only the start of a text that is too long for it."""
 RAY = "ray"
@@ -77,7 +79,8 @@ WAIT_PROTOCOL = 14
 
 class Proof(Part, frozen=True):
     """The proof method. `replicas` is K, the number of members. `threshold` is T, how many of them must agree; in a
-    job, 0 means the network's default fraction. A re-run or a spot check covers one job in `one_in`."""
+    job, 0 means the network's default fraction. A re-run or a spot check covers one job in `one_in`. Under `confirm`,
+    `replicas` is the least number of operators that must agree."""
 
     method: ProofMethod
     replicas: Annotated[int, msgspec.Meta(ge=1, le=COHORT_MAX)]
@@ -102,6 +105,15 @@ class Proof(Part, frozen=True):
                 limit=f"more than half of {self.replicas}",
                 fix="increase the threshold",
             )
+
+    @property
+    def is_check(self) -> bool:
+        """Whether one operator delivers first, and others are asked in an order that is drawn only then."""
+        return self.method == "confirm"
+
+    @property
+    def first_protocol(self) -> int:
+        return CHECK_PROTOCOL if self.is_check else OLDEST
 
 
 class Timeouts(Part, frozen=True):
@@ -191,7 +203,7 @@ def without_client_words(demands: Demands) -> Demands:
 
 def allowed_parts(names: Collection[str]) -> tuple[str, ...]:
     """Validate `names` and return them as the field `allow`. Raise InvalidField if they are invalid."""
-    known = (OWN_SEQUENCER, OTHER_BUILD, READABLE, UNTESTED_ENCLAVE, *CLIENT_WORDS)
+    known = (OWN_SEQUENCER, OTHER_BUILD, READABLE, UNTESTED_ENCLAVE, THIN_POOL, *CLIENT_WORDS)
     for name in names:
         if (not name.startswith(SIMULATED) and name not in known) or len(name) > 128:
             limit = f"{', '.join(known)}, or a name that begins with {SIMULATED}"

@@ -32,6 +32,10 @@ class FindOffers(msgspec.Struct, frozen=True):
     """Find valid offers that fit the job. The result arrives as an event."""
 
 
+class Review(msgspec.Struct, frozen=True):
+    """Compare a check with the other checks of its user, and see who can be asked. The result arrives as an event."""
+
+
 class Fetch(msgspec.Struct, frozen=True):
     """Fetch these blobs into the local store. Try the `sources` in their order."""
 
@@ -81,4 +85,6 @@ class Bill(msgspec.Struct, frozen=True):
     amount_micro: int
 
 
-Effect: TypeAlias = Send | Post | FindOffers | Fetch | Check | Run | Prove | VerifyProof | Stop | Keep | Cover | Bill
+Effect: TypeAlias = (
+    Send | Post | FindOffers | Review | Fetch | Check | Run | Prove | VerifyProof | Stop | Keep | Cover | Bill
+)

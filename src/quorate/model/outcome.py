@@ -107,6 +107,7 @@ class Receipt(Value, frozen=True, tag="receipt"):
         replaced: If the requester signed with newer keys, the ledger's proof that these keys belong to it.
         bundles: The public keys that are needed to verify the signatures.
         stamps: The batch signatures that cover the signed parts.
+        confirmers: With the proof `confirm`, the ledger's proof of the draw that followed the first commitment.
     """
 
     size_max = 16 * MIB
@@ -131,6 +132,7 @@ class Receipt(Value, frozen=True, tag="receipt"):
     replaced: Proven | None
     bundles: Annotated[tuple[KeyBundle, ...], Many]
     stamps: Annotated[tuple[Stamp, ...], Many]
+    confirmers: Annotated[Proven | None, Since(16)] = None
 
     @property
     def delivery(self) -> Signed | None:

@@ -15,6 +15,8 @@ from quorate.errors import NotServing, OtherVersion
 OLDEST = 9
 NEWEST = 16
 """New networks start with this protocol. Once it is released, any new field, transaction or rule needs a new number."""
+CHECK_PROTOCOL = 16
+"""The first protocol with the proof method `confirm`."""
 
 
 @dataclass(frozen=True)
@@ -56,6 +58,7 @@ class Rules(NamedTuple):
     holds_deposits: bool = False  # posting a result or a proof to the ledger takes a deposit
     keeps_juries_off_ray: bool = False  # a sealed job's `no_ray` also applies to its jury
     clauses_name_trust: bool = False  # a clause that calls a contract of one provider must say so
+    remembers_sleepers: bool = False  # a provider stays in the pool of checks for a while after its last offer
     capabilities_max: int = 48  # in one offer, where each function counts as one
 
     def allows(self, capability: str) -> bool:
@@ -91,7 +94,9 @@ RULES: Mapping[int, Rules] = {
     13: _THIRTEENTH,
     14: _THIRTEENTH,
     15: _THIRTEENTH,
-    16: _THIRTEENTH._replace(keeps_juries_off_ray=True, clauses_name_trust=True, capabilities_max=64),
+    16: _THIRTEENTH._replace(
+        keeps_juries_off_ray=True, clauses_name_trust=True, remembers_sleepers=True, capabilities_max=64
+    ),
 }
 """Protocol 11 changes no rule of a transaction that existed before. It adds the handover of a sequencer, and native
 services. Protocols 14 to 16 add the fields that are marked with them, and 14 adds `UncheckedOutput`. The rules of a

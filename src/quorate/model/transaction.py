@@ -99,7 +99,8 @@ class WithdrawOffer(Value, frozen=True, tag="withdraw_offer"):
 class OpenEscrow(Value, frozen=True, tag="open_escrow"):
     """Opens the escrow of an agreement. The requester's node signs the transaction, and thereby the agreement. `job` is
     signed by the requester. `roster` may be omitted if the ledger already has it. `offers` are the roster's responses
-    to `ask`, a request for offers. They are included because they were never posted on the ledger."""
+    to `ask`, a request for offers. They are included because they were never posted on the ledger. For a check, they
+    are the last offers of sleeping providers, which the ledger has dropped."""
 
     network: Hash
     job: Signed
@@ -348,8 +349,10 @@ class StandingEntry(Part, frozen=True):
 
 
 class Standing(Value, frozen=True, tag="standing"):
-    """The ledger's response to `AskStanding` at `height`, sorted by provider."""
+    """The ledger's response to `AskStanding` at `height`, sorted by provider. The `sleepers` have no valid offer, but
+    had one recently. Their `offer` is zeros."""
 
     network: Hash
     height: Count
     entries: Annotated[tuple[StandingEntry, ...], msgspec.Meta(max_length=4096)]
+    sleepers: Annotated[tuple[StandingEntry, ...], msgspec.Meta(max_length=KNOWN_MAX), Since(16)] = ()

@@ -13,9 +13,10 @@ from quorate.crypto.checkpoints import last_era, trust_of
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.crypto.signing import check_bundle, node_id
 from quorate.execute.kinds import agreed_engine, kind_of
-from quorate.market.offer_fit import broken_terms, misfit
+from quorate.market.offer_fit import broken_terms, compute_usable_until_ms, misfit
 from quorate.market.pricing import escrow_micro, job_price_at_most, prices_for, spend_at_most
 from quorate.model.agreement import EscrowOpened, RosterEntry
+from quorate.model.checks import ConfirmersDrawn
 from quorate.model.demands import OWN_SEQUENCER
 from quorate.model.network import Checkpoint, check_caps
 from quorate.model.offer import Offer
@@ -279,6 +280,15 @@ def _check_later_keys(parsed: ParsedReceipt, proven: Proven, pinned: Checkpoint 
     require(is_early, "the keys that signed the job were not yet valid when the escrow was opened")
 
 
+def _check_second_draw(parsed: ParsedReceipt, proven: Proven, pinned: Checkpoint | None) -> None:
+    """Check that the ledger drew the order of this job's confirmers. Raises StepFailed or PeerError."""
+    require(parsed.agreement.proof.is_check, "the receipt has a draw of confirmers, but its proof method has none")
+    verify_inclusion(parsed, proven, pinned)
+    drawn = decode(proven.event, ConfirmersDrawn)
+    named = (drawn.network, drawn.agreement)
+    require(named == (parsed.network, parsed.agreement_id), "the draw of confirmers belongs to another agreement")
+
+
 def check_escrow(parsed: ParsedReceipt, pinned: Checkpoint | None) -> str:
     """Check that the ledger locked a job's funds (escrow or channel) before job and offers expired (step 7).
 
@@ -306,17 +316,21 @@ def check_escrow(parsed: ParsedReceipt, pinned: Checkpoint | None) -> str:
             f"the receipt uses a field that does not exist in protocol {checkpoint.protocol} of its checkpoint",
         )
     if parsed.receipt.handovers:
-        needed = last_era((parsed.receipt.escrow, parsed.receipt.settlement, parsed.receipt.replaced))
+        needed = last_era(
+            (parsed.receipt.escrow, parsed.receipt.settlement, parsed.receipt.replaced, parsed.receipt.confirmers)
+        )
         require(
             len(parsed.receipt.handovers) == needed,
             f"the receipt's checkpoints need {needed} handover(s) between validator sets",
         )
     if parsed.receipt.replaced:
         _check_later_keys(parsed, parsed.receipt.replaced, pinned)
+    if parsed.receipt.confirmers:
+        _check_second_draw(parsed, parsed.receipt.confirmers, pinned)
     early = opened.height <= checkpoint.height and opened.time_ms <= checkpoint.time_ms
     require(early, "the escrow is dated after its checkpoint")
     require(opened.time_ms < min(parsed.job.core.expires_ms, terms.settle_by_ms), "the escrow was opened too late")
-    expired = [offer for offer in parsed.offers.values() if offer.expires_ms <= opened.time_ms]
+    expired = [offer for offer in parsed.offers.values() if compute_usable_until_ms(offer, terms) <= opened.time_ms]
     require(not expired, f"the offer of {short(expired[0].provider) if expired else ''} had expired")
     if isinstance(opened, ChannelOpened):
         return check_opening(parsed, opened, checkpoint)

@@ -10,6 +10,8 @@ from collections.abc import Iterable
 from functools import cached_property
 from typing import TYPE_CHECKING
 
+import msgspec
+
 from quorate.crypto.batch import Verifier
 from quorate.crypto.checkpoints import ValidatorHistory
 from quorate.crypto.digests import body_digest, value_digest
@@ -20,6 +22,7 @@ from quorate.ledger.payouts import Judgement, judge_ballots
 from quorate.market.pricing import meter_of, prices_for
 from quorate.model.agreement import Agreement, EscrowOpened, PanelMembers
 from quorate.model.assignment import Assignment
+from quorate.model.checks import ConfirmersDrawn
 from quorate.model.claim import RoundClose
 from quorate.model.job import Job
 from quorate.model.offer import Offer
@@ -33,6 +36,7 @@ from quorate.model.signing.signed_statements import Proven, Signed
 from quorate.model.units import Digest, JobId, NodeId
 from quorate.model.users.key_recovery import KeysReplaced
 from quorate.privacy.enclave_evidence import verified
+from quorate.verify.check.evidence import CheckTerms
 
 if TYPE_CHECKING:
     from quorate.attestation.policy import Measured
@@ -134,6 +138,16 @@ class ParsedReceipt:
         return body_of(self.receipt.voucher, Voucher) if self.receipt.voucher else None
 
     @cached_property
+    def check(self) -> CheckTerms | msgspec.UnsetType:
+        """The pool and the second draw of a job with the proof `confirm`."""
+        if not self.agreement.proof.is_check:
+            return msgspec.UNSET
+        proven = self.receipt.confirmers
+        return CheckTerms.of(
+            self.job.core, self.receipt.roster, decode(proven.event, ConfirmersDrawn) if proven else None
+        )
+
+    @cached_property
     def terms(self) -> JudgedTerms:
         """The agreement with its drawn providers and their prices, from which the ledger computes verdict and payments.
 
@@ -142,7 +156,13 @@ class ParsedReceipt:
         prices = {provider: prices_for(self.job.core, offer) for provider, offer in self.offers.items()}
         try:
             return build_terms(
-                self.agreement, self.agreement_id, self.receipt.roster, prices, self.beacon, meter_of(self.job)
+                self.agreement,
+                self.agreement_id,
+                self.receipt.roster,
+                prices,
+                self.beacon,
+                meter_of(self.job),
+                self.check,
             )
         except KeyError as missing:
             raise StepFailed(f"the offer of drawn member {short(missing.args[0])} is not in the receipt") from None
@@ -234,8 +254,9 @@ def list_signed_parts(receipt: Receipt) -> tuple[Signed, ...]:
     of_rounds = (signed for record in receipt.rounds for signed in (*list_round_evidence(record), *record.acks))
     settled = receipt.settlement.checkpoints if receipt.settlement else ()
     replaced = receipt.replaced.checkpoints if receipt.replaced else ()
+    drawn = receipt.confirmers.checkpoints if receipt.confirmers else ()
     once = (receipt.job, receipt.agreement, *receipt.escrow.checkpoints, *receipt.deliveries, *settled, *replaced)
-    return (*once, *receipt.offers, *of_rounds, *filter(None, (receipt.voucher,)))
+    return (*once, *drawn, *receipt.offers, *of_rounds, *filter(None, (receipt.voucher,)))
 
 
 def list_round_evidence(record: RoundRecord) -> tuple[Signed, ...]:

@@ -25,7 +25,9 @@ def check_members(parsed: ParsedReceipt) -> str:
     Returns a summary sentence for the verification report, or raises StepFailed.
     """
     terms = parsed.terms
-    require(tuple(parsed.offers) == terms.members, "the offers are not those of the drawn members, in draw order")
+    # The odds of a check do not depend on who is asked, and its receipt has the offers only of those.
+    shown = tuple(member for member in terms.members if not terms.check or member in parsed.asked)
+    require(tuple(parsed.offers) == shown, "the offers are not those of the drawn members, in draw order")
     require(
         len(parsed.receipt.rounds) <= terms.agreement.rounds, "the receipt has more rounds than the agreement allows"
     )
@@ -34,7 +36,7 @@ def check_members(parsed: ParsedReceipt) -> str:
         _check_order(parsed, record, items, former)
         _check_acks(parsed, record)
         former.update(item.member for item in items)
-    return f"{len(former)} of {len(terms.members)} drawn members were asked, in draw order"
+    return f"{len(former)} of {len(terms.members)} drawn members were asked{'' if terms.check else ', in draw order'}"
 
 
 def _check_order(parsed: ParsedReceipt, record: RoundRecord, items: Sequence[Assignment], former: set[NodeId]) -> None:
@@ -57,7 +59,10 @@ def _check_order(parsed: ParsedReceipt, record: RoundRecord, items: Sequence[Ass
     # A node that could skip or reorder members would choose the voters, and so the result.
     pool = [member for member in parsed.terms.members if member not in former]
     members = [item.member for item in items]
-    require(members == pool[: len(members)], f"round {number}: members were asked out of the order of the draw")
+    if parsed.check:
+        require(len(set(members) & set(pool)) == len(members), "a provider was asked twice, or is not in the pool")
+    else:
+        require(members == pool[: len(members)], f"round {number}: members were asked out of the order of the draw")
     cohort = _compute_cohort_commitment(parsed, record, pool)
     require(
         {item.cohort for item in items} == {cohort or items[0].cohort},
@@ -106,18 +111,18 @@ def check_ballots(parsed: ParsedReceipt) -> str:
     report. Raises StepFailed, or the ledger's `Refusal`.
     """
     for record in parsed.receipt.rounds:
-        _check_round(record)
+        _check_round(record, is_check=bool(parsed.check))
     rounds = parsed.ballots.rounds
     require(len(rounds) == len(parsed.receipt.rounds), "the receipt has a round without any evidence")
     openings = sum(1 for ballot in rounds for seat in ballot.seats if seat.opening)
     return f"{sum(len(ballot.seats) for ballot in rounds)} commitments, {openings} openings{check_evidence(parsed)}"
 
 
-def _check_round(record: RoundRecord) -> None:
+def _check_round(record: RoundRecord, is_check: bool) -> None:
     """Raise StepFailed if one round of a job breaks a rule for receipts that the ledger does not enforce.
 
     Each provider's commitment, the hash of its result, must appear once and be listed in the statement that closes the
-    round. No result may be revealed in a round that was not closed.
+    round. No result may be revealed in a round that was not closed, except in a check, which has no closing.
     """
     number = record.round
     require(not (record.close and record.abort), f"round {number} was both closed and aborted")
@@ -134,6 +139,14 @@ def _check_round(record: RoundRecord) -> None:
     require(
         assigned.issuperset(members), f"round {number}: a commitment comes from a member that was not assigned the job"
     )
+    if is_check:
+        asked = [body_of(signed, Assignment).member for signed in record.assignments]
+        require(not closings and not aborts, "a check has no closing")
+        ordered = members == [one for one in asked if one in members] and opened == [
+            one for one in members if one in opened
+        ]
+        require(ordered, "the commitments or reveals are not in the order of the assignments")
+        return
     if not closings:
         require(not opened, f"round {number}: claims were revealed, but the round was not closed")
         return
@@ -162,6 +175,9 @@ def check_verdict(parsed: ParsedReceipt) -> str:
     scope = "; only the exit code and the named files are covered" if parsed.job.core.votes_on_files else ""
     if segment := parsed.job.core.segment:
         scope += f"; this receipt covers only segment {segment} of a chain"
+    if check := parsed.check:
+        way = "enough in any order" if agreed >= check.enough else "confirmed in the drawn order"
+        return f"{expected.vote.status}: {agreed} equal claims among {len(check.weights)} operators, {way}{scope}"
     last_round = expected.rounds[-1].round
     return f"{expected.vote.status}: {agreed} equal claim(s){threshold_text}, in round {last_round}{scope}"
 

@@ -14,7 +14,7 @@ import msgspec
 from quorate.ledger.ballots import NOTHING, Ballot, Ballots, Seat
 from quorate.ledger.payouts import build_settlement, compute_payments, judge_ballots
 from quorate.ledger.rule import BlockContext
-from quorate.market.pricing import attempt_pay, spend_at_most
+from quorate.market.pricing import attempt_pay, place_micro, spend_at_most
 from quorate.model.network import Checkpoint
 from quorate.model.payments.channel import ChannelOpened
 from quorate.model.settlement import Payment, Settlement
@@ -111,9 +111,27 @@ def _recompute_settlements(parsed: ParsedReceipt, settlement: Settlement, effect
         # The requester gets its bond back, unless its node signed two closings of one round.
         for bond in (terms.agreement.bond_micro, 0):
             back = bond + effect.refund_micro
-            transfers = compute_payments(terms, ruling.dues, spend_at_most(terms.agreement), back)
+            transfers = compute_payments(terms, ruling.dues, _find_held_micro(parsed, settlement, bond), back)
             all_paid = (*transfers, *effect.payments)
             yield build_settlement(terms, ruling, all_paid, settlement.cause, block, effect.settled)
+
+
+def _sum_paid_out(settlement: Settlement) -> int:
+    """Penalties come out of a member's stake and transfers out of a contract, so neither is paid from the escrow."""
+    return sum(item.amount_micro for item in settlement.payments if item.reason not in ("slash", "transfer"))
+
+
+def _find_held_micro(parsed: ParsedReceipt, settlement: Settlement, bond_micro: int) -> int:
+    """Return what the escrow held for the members, if `bond_micro` went back to the requester. A check may have added
+    whole positions within its budget, which only the sum of the payments shows."""
+    terms = parsed.agreement
+    held_micro = _sum_paid_out(settlement) - bond_micro
+    is_extended = parsed.check and spend_at_most(terms) < held_micro <= parsed.job.core.budget_micro
+    return (
+        held_micro
+        if is_extended and place_micro(terms) and not held_micro % place_micro(terms)
+        else spend_at_most(terms)
+    )
 
 
 def _list_possible_evidence(parsed: ParsedReceipt, settlement: Settlement) -> Iterator[Ballots]:
@@ -167,11 +185,12 @@ def _check_bounds(parsed: ParsedReceipt, settlement: Settlement) -> None:
     exceed the agreed prices.
     """
     terms = parsed.agreement
-    # Penalties come out of a member's stake and transfers out of a contract, so neither is paid from the escrow.
-    paid_out_micro = sum(item.amount_micro for item in settlement.payments if item.reason not in ("slash", "transfer"))
     call = parsed.job.core.effective_call
-    held_micro = spend_at_most(terms) + (call.deposit_micro if call else 0)
-    require(paid_out_micro in (held_micro, held_micro + terms.bond_micro), "the settlement does not empty the escrow")
+    paid_out_micro = _sum_paid_out(settlement) - (call.deposit_micro if call else 0)
+    is_empty = any(
+        paid_out_micro == _find_held_micro(parsed, settlement, bond) + bond for bond in (0, terms.bond_micro)
+    )
+    require(is_empty, "the settlement does not empty the escrow")
     for item in settlement.payments:
         _check_payment(parsed, item)
     paid = [item.account for item in settlement.payments if item.reason in ("price", "attempt")]

@@ -17,10 +17,13 @@ from quorate.model.job_parts.resources import PLAIN
 from quorate.model.offer import ON_RAY, Offer
 from quorate.model.outcome import Receipt
 from quorate.model.sentences.sentence_wording import CARRIED, SHOWN, WITHOUT_ENGINE, Wording
+from quorate.model.verdict import Verdict
 from quorate.privacy.tiers import tier_of
 from quorate.receipt.enclaves import describe_enclave_roots
 from quorate.receipt.mpc_session import describe_session
 from quorate.receipt.parsed_receipt import ParsedReceipt, short
+from quorate.verify.check.evidence import CheckTerms
+from quorate.verify.check.odds import bound_win_ppb, count_colluders
 from quorate.verify.methods import method_of
 
 OPERATORS = SHOWN["operators"]
@@ -100,9 +103,12 @@ def list_trust_assumptions(parsed: ParsedReceipt, wording: Wording) -> tuple[str
         wording.get(f"tier.{tier.name}.who_sees", tier.words.who_sees),
         *split_lines(core.split, wording),
         wording.get(f"tier.{tier.name}.asked", tier.words.asked).format(
-            asked=len(parsed.asked), drawn=len(parsed.offers)
+            asked=len(parsed.asked), drawn=len(parsed.terms.members)
         ),
-        method.trusted(parsed.receipt.verdict, wording),
+        _describe_check(parsed.check, parsed.receipt.verdict, wording)
+        if parsed.check
+        else method.trusted(parsed.receipt.verdict, wording),
+        wording["thin_pool"] if parsed.check and parsed.check.allows_thin_pool else "",
         wording["named_files"] if core.votes_on_files else "",
         *describe_enclave_roots(parsed, wording),
         wording.get(f"proof.{terms.proof.method}.penalty", method.penalty)
@@ -126,6 +132,16 @@ def list_trust_assumptions(parsed: ParsedReceipt, wording: Wording) -> tuple[str
         wording["keeper"],
     ]
     return tuple(line for line in lines if line)
+
+
+def _describe_check(check: CheckTerms, verdict: Verdict, wording: Wording) -> str:
+    """Return the odds of a check. They are computed from the roster, because the requester's node chose its weights."""
+    operators = len(check.weights)
+    if not verdict.accepted or len(verdict.rounds[-1].agreed) >= check.enough:
+        return wording.say("proof_confirm", enough=check.enough, operators=operators)
+    colluders = count_colluders(operators)
+    ppm = -(-bound_win_ppb(check.weights, colluders, check.copies) // 1000)
+    return wording.say("proof_confirm_order", colluders=colluders, operators=operators, ppm=ppm)
 
 
 def list_kind_caveats(core: JobCore, wording: Wording) -> tuple[str, ...]:

@@ -20,7 +20,7 @@ from tests.support.fakes.node_ports import node_ports
 from tests.support.values import founding_account, made
 
 from quorate.api.endpoints.registry import ACCESS, EVERY_NODE, REQUESTER, Handlers
-from quorate.cohort.selection import draw_order, draw_seed, reserves_for, rounds_allowed, wrapped_members
+from quorate.cohort.selection import draw_order, draw_seed, list_members, reserves_for, rounds_allowed
 from quorate.crypto.checkpoints import trust_of
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.crypto.signing import Identity
@@ -392,8 +392,7 @@ class BoxedHandler:
 
     def members(self, state: JobState) -> tuple[NodeId, ...]:
         order = draw_order(state.roster, draw_seed(state.agreement_id, state.beacon)) if state.roster else ()
-        size = 2 if state.terms.proof.method == "rerun" else state.terms.proof.replicas
-        return wrapped_members(order, size, state.terms.rounds, state.terms.reserves)
+        return list_members(order, state.terms)
 
     async def _execute(self, job_id: JobId, wraps: tuple[Wrap, ...]) -> None:
         """Each member of the first cohort opens, runs, seals; then the job is settled."""

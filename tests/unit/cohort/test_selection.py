@@ -11,6 +11,7 @@ import sys
 from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -23,16 +24,17 @@ from quorate.cohort.selection import (
     cohort,
     draw_order,
     draw_seed,
+    list_members,
     operators,
     reserves_for,
     rounds_allowed,
-    wrapped_members,
 )
 from quorate.crypto.digests import value_digest
 from quorate.errors import CohortTooLarge
 from quorate.market import matching
 from quorate.market.matching import weight
 from quorate.model.agreement import Roster, RosterEntry
+from quorate.model.demands import Proof
 from quorate.model.units import ROUNDS_MAX, Digest, NodeId
 
 pytestmark = pytest.mark.slow
@@ -311,7 +313,7 @@ def test_rounds_are_disjoint_and_reserves_come_after_them(roster: Roster, seed: 
     assert rounds * replicas + reserves <= people
     assert reserves == replicas or rounds * replicas + reserves == people
     order = draw_order(roster, seed)
-    wrapped = wrapped_members(order, replicas, rounds, reserves)
+    wrapped = list_members(order, vote_terms(replicas, rounds, reserves))
     assert len(wrapped) == len(set(wrapped)) == rounds * replicas + reserves
     former: list[NodeId] = []
     for _ in range(rounds):
@@ -335,7 +337,9 @@ def test_every_roster_up_to_fifty(size: int) -> None:
         places = rounds * replicas + reserves_for(roster, replicas, rounds)
         assert places == min(size, (rounds + 1) * replicas)
         drawn = tuple(entry.provider for entry in order)
-        assert wrapped_members(order, replicas, rounds, reserves_for(roster, replicas, rounds)) == drawn[:places]
+        assert (
+            list_members(order, vote_terms(replicas, rounds, reserves_for(roster, replicas, rounds))) == drawn[:places]
+        )
 
 
 def test_one_operator_of_many_nodes_is_one_place() -> None:
@@ -354,3 +358,7 @@ if __name__ == "__main__":
         sys.exit("usage: python -m tests.unit.cohort.test_selection --rewrite")
     FILE.parent.mkdir(parents=True, exist_ok=True)
     FILE.write_text(file_text())
+
+
+def vote_terms(replicas: int, rounds: int, reserves: int) -> SimpleNamespace:
+    return SimpleNamespace(proof=Proof("quorum", replicas, replicas, 1), rounds=rounds, reserves=reserves)

@@ -7,6 +7,7 @@ from itertools import combinations, permutations
 from random import Random
 
 import pytest
+from msgspec.structs import replace
 from tests.support.long_mode import seeds
 
 from quorate.verify.check import user_checks
@@ -30,7 +31,7 @@ def check_of(marks, pool=POOL, **fields):
 def begun(*checks):
     state = UserChecks()
     for number, check in enumerate(checks):
-        state = user_checks.begin(state, bytes([number]), check)
+        state = user_checks.record(state, bytes([number]), check)
     return state
 
 
@@ -67,9 +68,16 @@ def test_a_result_stands_by_the_order_or_by_a_majority(marks, fields, way):
     assert (verdict and verdict.way) == way
 
 
-def test_an_operator_has_one_claim_and_a_stranger_none():
-    check = check_of("++")
-    assert [check.with_claim(one, CLAIMS["-"]) for one in "abz"] == [check] * 3
+def test_over_a_third_suffice_in_a_thin_pool_while_nobody_differs():
+    assert [judge(check_of("+.......++++", allows_thin_pool=is_thin)) is None for is_thin in (False, True)] == [
+        True,
+        False,
+    ]
+    assert judge(check_of("+......-++++", allows_thin_pool=True)) is None
+
+
+def test_places_count_only_once_the_order_is_drawn():
+    assert judge(check_of("+++", is_drawn=False)) is None
 
 
 @pytest.mark.parametrize(
@@ -81,12 +89,13 @@ def test_an_operator_has_one_claim_and_a_stranger_none():
         ("+", "b", "", "patient", "c"),
         ("+++", "", "", "urgent", "defg"),
         ("+", "bcdef", "", "prompt", "ghijkl"),
+        ("+", "bcdefgh", "", "prompt", ""),
         ("++-", "", "d", "prompt", "efgh"),
     ],
 )
 def test_no_more_operators_are_asked_than_the_verdict_needs(marks, asleep, expected, pace, asked):
     available = set(POOL) - {*asleep, *expected}
-    assert "".join(choose_operators(check_of(marks), available, expected, pace)) == asked
+    assert "".join(choose_operators(check_of(marks), available, expected, asleep, pace)) == asked
 
 
 @pytest.mark.parametrize("seed", seeds(5))
@@ -105,7 +114,7 @@ def test_a_true_result_stands_whenever_a_majority_is_awake_and_honest(seed):
             assert asked
             available -= set(asked)
             for one in said.keys() & asked:
-                check = check.with_claim(one, said[one])
+                check = replace(check, claims={**check.claims, one: said[one]})
         assert verdict.claim == CLAIMS["+"] or (verdict.way == "order" and "a" not in honest)
 
 
@@ -131,8 +140,7 @@ def test_a_result_by_the_order_waits_for_the_earlier_checks_that_its_operators_l
     pool += "".join(sorted(set(POOL) - set(pool)))
     state, verdicts = user_checks.release(begun(check_of("+"), check_of(later, pool)))
     assert bool(verdicts) == is_released
-    for one in "bc":
-        state = user_checks.add_claim(state, b"\0", one, CLAIMS["+"])
+    state = user_checks.record(state, b"\0", check_of("+++"))
     assert user_checks.release(state)[0].open == {}
 
 
@@ -141,10 +149,10 @@ def test_a_result_that_only_waits_holds_up_no_other():
     assert list(user_checks.release(state)[1]) == [b"\2"]
 
 
-def test_a_job_has_one_draw_and_a_late_claim_changes_nothing():
-    state = begun(check_of("+"))
-    assert user_checks.begin(state, b"\0", check_of("+", POOL[::-1])) == state
-    assert user_checks.add_claim(state, b"ended", "b", CLAIMS["+"]) == state
+def test_a_check_counts_once_and_keeps_its_distrust():
+    state = user_checks.cancel(begun(check_of("+"), check_of("+", "bacdefghijkl")), b"\0")
+    state = user_checks.record(state, b"\1", check_of("+++", "bacdefghijkl"))
+    assert (state.begun, state.open[b"\1"].distrusted) == (2, {"a"})
 
 
 @pytest.mark.parametrize(
@@ -160,7 +168,7 @@ def test_distrust_lasts_for_a_thousand_checks_and_in_the_checks_that_were_open()
     state = user_checks.give_up(begun(check_of("+"), check_of("+++")), b"\0")
     for _ in range(DISTRUST_CHECKS):
         assert state.distrusted == {"a"}
-        state, _ = user_checks.release(user_checks.begin(state, b"other", check_of("+++", POOL[::-1])))
+        state, _ = user_checks.release(user_checks.record(state, b"other", check_of("+++", POOL[::-1])))
     assert (state.distrusted, list(state.open)) == (set(), [b"\1"])
 
 

@@ -10,6 +10,8 @@ from __future__ import annotations
 from random import Random
 from statistics import mean
 
+from msgspec.structs import replace
+
 from quorate.cohort.selection import draw_order
 from quorate.model.agreement import Roster, RosterEntry
 from quorate.verify.check import user_checks
@@ -60,7 +62,7 @@ class User:
         self.lies += 1
         job, lie = b"%d" % self.lies, TIMEOUT if self.strategy == "timeout" else WRONG
         check = Check(lead=lead, order=draw(self.weights, lead, self.dice), claims={lead: lie})
-        self.state = user_checks.begin(self.state, job, check)
+        self.state = user_checks.record(self.state, job, check)
         if self.state.open[job].find_confirmers(self.ring):  # otherwise the accomplices would only expose themselves
             self._deliver(job, dict.fromkeys(self.ring, lie))
 
@@ -76,8 +78,8 @@ class User:
             self._release()
 
     def _deliver(self, job, claims):
-        for operator, claim in claims.items() if job in self.state.open else ():
-            self.state = user_checks.add_claim(self.state, job, operator, claim)
+        if check := self.state.open.get(job):
+            self.state = user_checks.record(self.state, job, replace(check, claims=claims | check.claims))
         self._release()
 
     def _release(self):

@@ -121,7 +121,8 @@ class Money:
         earned = [item.account for item in event.payments if item.reason in ("price", "attempt")]
         must(len(earned) == len(set(earned)), "nobody is paid twice")
         out = sum(item.amount_micro for item in event.payments if item.reason not in ("slash", "transfer"))
-        must(out == self._escrow[event.agreement], "an escrow pays out what it holds", f"{out}")
+        added = self.state.escrows[event.agreement].added_micro or 0
+        must(out == self._escrow[event.agreement] + added, "an escrow pays out what it holds", f"{out}")
         for item in event.payments:
             if item.reason == "slash":
                 self._lost(event.agreement, item.source)

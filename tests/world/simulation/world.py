@@ -204,12 +204,14 @@ class World:
                 await asyncio.sleep(0.1)
 
     def draft(self, given: bytes, proof: str = "quorum of 3", *, private: bool = False) -> Draft:
-        """A job that writes its input backwards. `proof` is as in `trust`, `rerun 1 in 4`, `quorum of 3`, `quorum 2 of
-        3`."""
+        """A job that writes its input backwards. `proof` is as in `trust`, `rerun 1 in 4`, `confirm`, `quorum of 3`,
+        `quorum 2 of 3`."""
         numbers = [int(word) for word in proof.split() if word.isdigit()]
         job = Job.builder().wasm(PROGRAM).limits(LIMITS).timeouts(**CLOCKS_MS)
         if proof.startswith("quorum"):
             job = job.proof("quorum", threshold=numbers[0] if len(numbers) > 1 else 0).replication(numbers[-1])
+        elif proof.startswith("confirm"):
+            job = job.proof("confirm").replication(numbers[0] if numbers else 3)
         elif proof.startswith("rerun"):
             job = job.proof("rerun", one_in=numbers[-1])
         else:

@@ -26,7 +26,7 @@ from functools import lru_cache
 from threading import Lock
 from typing import NamedTuple
 
-from quorate.cohort.selection import agreed_order, draw_seed, reserves_for, rounds_allowed, wrapped_members
+from quorate.cohort.selection import agreed_order, draw_seed, list_members, reserves_for, rounds_allowed
 from quorate.crypto.batch import draw_salts, sign_bodies
 from quorate.crypto.checkpoints import ValidatorHistory, trust_of
 from quorate.crypto.digests import body_digest, value_digest
@@ -34,7 +34,7 @@ from quorate.crypto.signing import Identity, node_id
 from quorate.errors import BadCommitment, BadSignature, PolicyRefused
 from quorate.execute.kinds import agreed_engine
 from quorate.market.channel_dues import check_channel, needs_proven_operator
-from quorate.market.offer_fit import broken_terms, misfit
+from quorate.market.offer_fit import broken_terms, compute_usable_until_ms, misfit
 from quorate.messaging.batch_signatures import BatchSignatures
 from quorate.messaging.evidence_verifier import Directory, EvidenceVerifier
 from quorate.model.agreement import Agreement, EscrowOpened, Roster, RosterEntry
@@ -229,7 +229,7 @@ class DrawVerifier:
             offer = evidence.members[entry] = self._verify_offer(entry, evidence.offers)
         terms, opened, job = context
         engine = agreed_engine(job.core.program.kind, offer.engine_for(job.core.program))
-        if engine != terms.engine or offer.expires_ms < opened.time_ms:
+        if engine != terms.engine or compute_usable_until_ms(offer, terms) < opened.time_ms:
             name = entry.provider.hex()[:8]
             raise BadCommitment(
                 f"your node chose an unsuitable provider: the offer of member {name} had expired, or is for another "
@@ -300,7 +300,7 @@ def _members(roster: Roster, terms: Agreement, agreement: Digest, opened: Fundin
     beacon = opened.beacon if isinstance(opened, EscrowOpened) else b""
     order = agreed_order(roster, terms, draw_seed(agreement, beacon))
     entries = {entry.provider: entry for entry in order}
-    return tuple(entries[NodeId(member)] for member in wrapped_members(order, size, terms.rounds, terms.reserves))
+    return tuple(entries[NodeId(member)] for member in list_members(order, terms))
 
 
 @lru_cache(maxsize=1024)

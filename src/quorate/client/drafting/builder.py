@@ -24,7 +24,7 @@ from quorate.client.drafting.defaults import (
     preparation_ms,
 )
 from quorate.client.drafting.input_sources import Source, content_of, module_of
-from quorate.client.drafting.proof_choice import RequestedProof, refuse_confirmation, unprovable
+from quorate.client.drafting.proof_choice import RequestedProof, unprovable
 from quorate.client.drafting.runtime_choice import first_packed
 from quorate.client.drafting.sold_functions import USUAL_LIMITS, voted_on
 from quorate.client.records.draft_origin import OnUnsent, Origin
@@ -62,7 +62,6 @@ from quorate.model.transaction import ContractHead
 from quorate.model.units import AMOUNT_MAX, MIB, ROUNDS_MAX, Digest, MicroCredits, Millis
 from quorate.privacy.tiers import tier_named
 from quorate.scripts.named_limits import NamedLimits
-from quorate.verify.confirmation.state import CONFIRM
 from quorate.verify.methods import method_of, require_options
 
 if TYPE_CHECKING:
@@ -510,25 +509,19 @@ class Builder:
         self._tier = wasm_tier
         return self
 
-    def proof(
-        self, method: ProofMethod | Literal["confirm"], *, threshold: int = 0, one_in: int | None = None
-    ) -> Builder:
+    def proof(self, method: ProofMethod, *, threshold: int = 0, one_in: int | None = None) -> Builder:
         """Choose how the result is checked.
 
         Args:
-            method: `trust` (no check), `rerun` (some jobs run again at another provider), `spot` (this client checks
-                some jobs), `quorum` (several providers vote), or `stark` (one provider proves its run; see `bytecode`).
-                `confirm` (others repeat the job afterwards) is for `quorate.job`; `Client.submit` refuses such a draft.
+            method: `confirm` (the default: one operator delivers, and others that are drawn afterwards confirm it),
+                `quorum` (several providers vote), `trust` (no check), `rerun` (some jobs run again at another
+                provider), `spot` (this client checks some jobs), or `stark` (one provider proves its run; see
+                `bytecode`).
             threshold: With `quorum`, how many providers must agree. Default: 0, which means the network's usual share.
             one_in: With `rerun` or `spot`, one in so many jobs is checked. Default: the method's usual rate.
         """
-        if method == CONFIRM:
-            if threshold or one_in is not None:
-                raise refuse_confirmation(f"the option {'threshold' if threshold else 'one_in'}")
-            self._proof = self._proof._replace(method="trust", threshold=0, one_in=None, is_confirmed=True)
-            return self
         require_options(method, {"threshold": bool(threshold), "one_in": one_in is not None})
-        self._proof = self._proof._replace(method=method, threshold=threshold, one_in=one_in, is_confirmed=False)
+        self._proof = self._proof._replace(method=method, threshold=threshold, one_in=one_in)
         return self
 
     def here(self) -> Builder:
@@ -551,10 +544,10 @@ class Builder:
         return self
 
     def replication(self, replicas: int) -> Builder:
-        """Set how many providers run the job. With more than one, they vote on the result.
+        """Set how many operators must at least agree on the result. With the proof `quorum`, so many vote.
 
         Args:
-            replicas: The number of providers.
+            replicas: The number of operators.
         """
         self._proof = self._proof._replace(replicas=replicas)
         return self
@@ -851,8 +844,6 @@ class Builder:
             UserError: A part is missing, out of range, or contradicts another. The error names the field.
         """
         if self._called is not None:
-            if self._proof.is_confirmed:
-                raise refuse_confirmation("a call of a contract")
             return self._build_call(self._called)
         if self._module is None:
             raise InvalidField("the job has no program", field="wasm", fix="set a module with .wasm(bytes or path)")
@@ -900,7 +891,6 @@ class Builder:
             usual_proof=proof if asked_proof.leaves_place_open(rest) else None,
             vote=self._model_vote(proof),
             name=self._shown_name,
-            copies=asked_proof.count_copies(program, rest),
             timeouts=timeouts,
             **{**_defaults(timeouts), **rest, "seed": self._choose_seed(program)},
         )

@@ -5,6 +5,9 @@
                                               └─ CancelOrder ─▶ stopping ─▶ done        ▼
     (cheated or stalled: ForceRound to the ledger)               done ◀──Settlement── delivered
 
+In a check the lease stays `committed` until the settlement. It shows its claim to the requester's node alone, and
+cannot force a round. If that node does not settle, the use that the provider has reported is paid instead.
+
 If the job's proof method needs a cryptographic proof, the stage `proving` follows `running`, with its own timeout. A
 provider that fails to create the proof refuses the job, so that another provider replaces it.
 
@@ -59,12 +62,15 @@ from quorate.jobs.member.statements import (
     is_valid_peer_reveal,
 )
 from quorate.market.channel_dues import due_micro
+from quorate.market.pricing import billed_fuel
 from quorate.market.slot_waits import QUICK_START_MS, compute_transfer_only_ms
-from quorate.market.unfinished_runs import NO_USE
+from quorate.market.unfinished_runs import NO_USE, within_time
 from quorate.model.assignment import Assignment, CancelOrder
+from quorate.model.checks import AskClaim
 from quorate.model.claim import DeliveryAck, Opening, RoundAbort, RoundClose
 from quorate.model.effects import Bill, Check, Effect, Fetch, Post, Prove, Run, Send, Stop
 from quorate.model.history.ledger_events import WindowsOpened
+from quorate.model.runs.run_use import RunUse
 from quorate.model.serialization.codec import decode
 from quorate.model.settlement import Settlement
 from quorate.model.signing.signed_statements import Signed
@@ -104,6 +110,8 @@ UNFINISHED = ("new", "fetching", "running", "proving")
 AT_WORK = (*UNFINISHED, "stopping")
 BALLOT = ("committed", "opened", "delivered")  # the stages in which the provider takes part in the vote
 OPENINGS_MAX = 64
+REPORT_AFTER_MS = 60_000
+USE_REPORTED = "use"  # the only value of `forced` in a check
 RUNS_MAX = 2  # after this many interrupted starts of the program, the job is refused
 LONG_RUNS_MAX = 10
 """The limit instead of `RUNS_MAX` if the last run began long ago. Desktops are switched off during long jobs."""
@@ -161,7 +169,14 @@ def deadline(state: LeaseState) -> Millis | None:
         return _compute_report_deadline(state)
     if state.stage not in BALLOT:
         return None
+    if state.terms.proof.is_check:
+        return None if state.forced else _compute_use_deadline(state)
     return _compute_voucher_deadline(state) if state.terms.channel else forced_rounds.next_tick_ms(state)
+
+
+def _compute_use_deadline(state: LeaseState) -> Millis:
+    """Return when a member of a check reports its use. Most jobs settle sooner, and later it may be switched off."""
+    return Millis(min(state.since_ms + REPORT_AFTER_MS, state.terms.settle_by_ms - forced_rounds.FORCE_AFTER_MS))
 
 
 def _compute_voucher_deadline(state: LeaseState) -> Millis:
@@ -213,6 +228,9 @@ def _on_tick_after_commit(state: LeaseState, event: LeaseTick, now: Millis) -> L
 
     For a job paid through a channel, end the lease instead if the voucher is overdue.
     """
+    if state.terms.proof.is_check:
+        is_due = not state.forced and now >= _compute_use_deadline(state)
+        return (msgspec.structs.replace(state, forced=USE_REPORTED), build_use_report(state)) if is_due else (state, ())
     if not state.terms.channel:
         return forced_rounds.on_tick(state, event, now)
     return _end_channel_lease(state, None, now) if now >= _compute_voucher_deadline(state) else (state, ())
@@ -348,8 +366,12 @@ def _commit(state: LeaseState, event: Ran, now: Millis) -> LeaseStep:
 
     `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
     """
+    use = event.use
+    if use is None and state.terms.proof.is_check:  # the run was too quick to be measured
+        run_ms = max(1, now - state.since_ms)
+        use = within_time(RunUse(billed_fuel([event.body]), run_ms), state.job.core, run_ms)
     state = _enter_stage(
-        state, "committed", now, body=event.body, nonce=event.nonce, final=event.final, use=event.use or msgspec.UNSET
+        state, "committed", now, body=event.body, nonce=event.nonce, final=event.final, use=use or msgspec.UNSET
     )
     # A job paid through a channel has no escrow, so this acknowledgement is the provider's signature on the agreement.
     state, signature = _on_lingering(state, Lingering(), now) if state.terms.channel else (state, ())
@@ -376,8 +398,9 @@ def _on_repeated_request(state: LeaseState, event: Received, now: Millis) -> Lea
     value = event.value
     if event.sender != state.node:
         return state, ()
-    # The ledger has paid for this result, so the member owes it even though the lease is done.
-    if isinstance(value, RoundClose) and _is_paid(state):
+    # A member owes a result that the ledger has paid for, even though the lease is done.
+    is_asked = isinstance(value, AskClaim) and state.terms.proof.is_check and state.body is not None
+    if is_asked or (isinstance(value, RoundClose) and _is_paid(state)):
         owed = (
             Send(state.node, each, after_save=False) for each in (build_own_claim(state).opening, build_delivery(state))
         )
@@ -460,7 +483,7 @@ def _on_windows_after_commit(state: LeaseState, event: WindowsOpened, now: Milli
 
     `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
     """
-    state, effects = forced_rounds.on_windows_opened(state, event, now)
+    state, effects = (state, ()) if state.terms.proof.is_check else forced_rounds.on_windows_opened(state, event, now)
     return state, (*effects, *build_use_report(state))
 
 
@@ -490,6 +513,8 @@ def _on_message_after_commit(state: LeaseState, event: Received, now: Millis) ->
     `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
     """
     value = event.value
+    if state.terms.proof.is_check:
+        return _on_repeated_request(state, event, now)
     if isinstance(value, RoundClose) and event.sender == state.node:
         return _on_round_closed(state, value, event.evidence, now)
     if isinstance(value, Opening):
@@ -618,7 +643,8 @@ def _on_restarted(state: LeaseState, event: Restarted, now: Millis) -> LeaseStep
     if state.stage == "stopping":
         return state, (Stop(),)
     if state.stage == "committed":
-        return state, (Send(state.node, build_own_claim(state).commit), *forced_rounds.repost_transactions(state))
+        again = build_use_report(state) if state.forced == USE_REPORTED else forced_rounds.repost_transactions(state)
+        return state, (Send(state.node, build_own_claim(state).commit), *again)
     if state.stage in ("opened", "delivered"):
         assert state.close is not None
         close = decode_round_close(state.close.body)

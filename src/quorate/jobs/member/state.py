@@ -7,7 +7,7 @@ from typing import Literal, TypeAlias
 
 import msgspec
 
-from quorate.cohort.selection import agreed_order, draw_seed, wrapped_members
+from quorate.cohort.selection import agreed_order, draw_seed, list_members
 from quorate.crypto.digests import body_digest
 from quorate.jobs.decoded_bodies import agreement_of, create_cached_decoder, find_funding_protocol, job_of
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
@@ -26,7 +26,6 @@ from quorate.model.runs.trap import RunStatus
 from quorate.model.serialization.codec import decode
 from quorate.model.signing.signed_statements import Proven, Signed
 from quorate.model.units import Digest, Millis, NodeId
-from quorate.verify.methods import method_of
 
 LeaseStage = Literal["new", "fetching", "running", "proving", "stopping", "committed", "opened", "delivered", "done"]
 LeaseStep: TypeAlias = "tuple[LeaseState, tuple[Effect, ...]]"
@@ -97,7 +96,7 @@ class LeaseState(msgspec.Struct, frozen=True, kw_only=True):
         terms = self.terms
         beacon = b"" if terms.channel else decode(brief.escrow.event, EscrowOpened).beacon
         order = agreed_order(brief.roster, terms, draw_seed(self.agreement_id, beacon))
-        return wrapped_members(order, method_of(terms.proof).places, terms.rounds, terms.reserves)
+        return list_members(order, terms)
 
     @property
     def is_paid_by_use(self) -> bool:

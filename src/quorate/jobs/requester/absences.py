@@ -25,7 +25,7 @@ RETURN_FACTOR = 20
 
 def is_long_vote(state: JobState, now: Millis) -> bool:
     """Return whether the rules of this module apply to the job at the time `now`."""
-    return bool(state.rounds) and now >= _find_quick_end_ms(state) and caps_substitutes(state.value.core)
+    return bool(state.rounds) and caps_substitutes(state.value.core) and now >= _find_quick_end_ms(state)
 
 
 def _find_quick_end_ms(state: JobState) -> int:
@@ -60,6 +60,13 @@ def count_missing_members(state: JobState) -> int:
     """Return how many more members the current round needs for a quorum, besides those that are present."""
     present = sum(not slot.away_ms for slot in state.current.live)
     return max(0, method_of(state.terms.proof).needed(state.current.width) - present)
+
+
+def is_waiting_for_absent(state: JobState) -> bool:
+    """Return whether the job's open round can have no result until providers return."""
+    if state.check:
+        return bool(state.check.awaited)
+    return any(slot.away_ms for slot in state.current.live) and count_missing_members(state) > 0
 
 
 def list_substitutes(state: JobState, now: Millis) -> list[NodeId]:

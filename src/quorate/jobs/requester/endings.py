@@ -20,6 +20,7 @@ from quorate.errors import cause_and_fix
 from quorate.jobs.events import Received, Settled, TransactionRefused
 from quorate.jobs.ledger_refusals import describe_refusal
 from quorate.jobs.requester import vouchers
+from quorate.jobs.requester.check_state import record_tally
 from quorate.jobs.requester.state import (
     GOODBYE,
     Arrival,
@@ -175,6 +176,10 @@ def _stop_or_settle(state: JobState, now: Millis) -> JobStep:
 
     `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
     """
+    if state.check and state.rounds:
+        state = record_tally(state, is_final=False)
+        if state.current.tally and state.current.tally.outcome == "split":  # the ledger must see who was contradicted
+            state = replace(state, verdict=_compute_verdict(state))
     working = _list_working_members(state)
     if not working:
         return _conclude(state, now)
@@ -464,12 +469,13 @@ def _accept_delivery(state: JobState, arrived: Sequence[Arrival], now: Millis) -
     acks = tuple(Send(member, receipts[own.get(member, state.acknowledged[0])]) for member in tally.agreed)
     # Only the ledger decides whether a contract call takes effect, so a call is complete only after its settlement.
     state, posts = _settle(state, now) if state.value.core.effective_call else _conclude(state, now)
-    return state, posts if state.terms.channel else (*acks, *posts)  # the voucher replaces the acknowledgements
+    # A voucher replaces the acknowledgements, and the members of a check could not use them.
+    return state, posts if state.terms.channel or state.check else (*acks, *posts)
 
 
 def _compute_verdict(state: JobState) -> Verdict:
     """Return the job's verdict: which result, if any, the votes of all its rounds so far have accepted."""
-    tallies = [past.tally for past in state.rounds if past.tally is not None]
+    tallies = [past.tally for past in state.rounds if past.tally is not None and past.slots]
     last = state.rounds[-1] if state.rounds else None
     vote = None
     reexecuted = False
@@ -718,10 +724,10 @@ def can_be_forced(state: JobState) -> bool:
     """Return whether this job may stay open while its providers have the ledger hold their vote and pay them (a forced
     round).
 
-    Its money must be in escrow on the ledger, and it must not be a smart-contract call. It never waits under protocol
+    Its money must be in escrow on the ledger, and it must be no contract call or check. It never waits under protocol
     version 9 (before `takes_large_results`), where a node may be downgraded to a release that would never end the job.
     """
-    if state.escrow is None or state.terms.channel or state.value.core.effective_call:
+    if state.escrow is None or state.terms.channel or state.value.core.effective_call or state.check:
         return False
     return rules_among([decode(state.escrow.checkpoints[0].body, Checkpoint).protocol]).takes_large_results
 

@@ -6,6 +6,7 @@
                                          done ◀──Settled── settling ◀──Stored── delivering ◀──┘
 
 * In `wraps` the client encrypts the input key for each provider. In `opening` the providers reveal their votes.
+* A check stays in `round` until its verdict is final, and never enters `opening` (`checks.py`).
 * `collecting` fetches the differing results after a last round without a quorum, if the agreement pays for them.
 * A cancellation or timeout leads to `stopping` until the providers have confirmed, and then to `settling`.
 * A timeout in `escrow` ends the job at once. If the escrow opens afterwards, it is cancelled.
@@ -26,9 +27,19 @@ from typing import TypeAlias
 from quorate.errors import cause_and_fix
 from quorate.jobs.events import Abandoned, Received, Restarted, Settled, TransactionRefused
 from quorate.jobs.ledger_refusals import describe_refusal, format_refusal
-from quorate.jobs.requester import enclave_challenges, endings, local_jobs, proofs, rounds, split_votes, vouchers
+from quorate.jobs.requester import (
+    checks,
+    enclave_challenges,
+    endings,
+    local_jobs,
+    proofs,
+    rounds,
+    split_votes,
+    vouchers,
+)
 from quorate.jobs.requester.state import (
     CancelAsked,
+    CheckRecord,
     Covered,
     JobEvent,
     JobState,
@@ -87,7 +98,10 @@ def step(state: JobState, event: JobEvent, now: Millis) -> JobStep:
 
     `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
     """
-    handler = _on_abandoned if isinstance(event, Abandoned) else TABLE.get((state.stage, type(event)))
+    row = state.stage, type(event)
+    handler = (checks.TABLE.get(row) if state.check else None) or TABLE.get(row)
+    if isinstance(event, Abandoned):
+        handler = _on_abandoned
     return handler(state, event, now) if handler else (state, ())
 
 
@@ -107,7 +121,11 @@ def _select_durable_fields(state: JobState) -> tuple[object, ...]:
     # providers resend their reveals and deliveries.
     stage = {"wraps": "escrow", "delivering": "opening"}.get(state.stage, state.stage)
     ends = (state.ending, state.error, state.stopped, state.ended_ms, state.settled_ms)
-    return (stage, state.agreement, state.wraps, ends)
+    if not (state.check and state.rounds):
+        return (stage, state.agreement, state.wraps, ends)
+    # A member of a check may sleep for days after its claim, so that is saved too.
+    claims = sum(slot.opening is not None for slot in state.current.slots), sum(one.stored for one in state.arrivals)
+    return (stage, ends, claims, state.check.drawn, state.check.places, state.check.distrusted)
 
 
 def _count_positions(state: JobState) -> list[tuple[int, ...]]:
@@ -133,6 +151,8 @@ def deadline(state: JobState) -> Millis | None:
         return Millis(state.stage_ms + SETTLE_RETRY_MS)
     if state.stage == "collecting":
         return split_votes.next_tick_ms(state)
+    if state.check and state.stage in ("round", "delivering"):
+        return checks.next_tick_ms(state)
     return Millis(min(rounds.next_tick_ms(state), phase_deadline(state)))
 
 
@@ -147,6 +167,8 @@ def _on_matched(state: JobState, event: JobEvent, now: Millis) -> JobStep:
     state = replace(state, notes=(*state.notes, *event.removed))
     state = replace(state, ask=event.ask, answers=event.answers, offer=event.offer)
     terms = event.agreement
+    if event.highest:
+        state = replace(state, check=CheckRecord(highest=event.highest, places=terms.proof.replicas))
     offers = f"{len(event.roster.entries)} offers" if event.roster else "the ledger draws the members"
     rounds_text = f"up to {terms.rounds} round(s), {terms.reserves} reserve(s)"
     return note(state, now, f"matched: {offers}, K={terms.proof.replicas}, {rounds_text}"), _request_funding(state)
@@ -245,7 +267,11 @@ def _start_funded_job(state: JobState, now: Millis, history_line: str) -> JobSte
     state = note(replace(state, stage="wraps", stage_ms=now, error="", detail=""), now, history_line)
     if state.wraps_keys and not state.wraps:
         return state, ()
-    return rounds.start_round(state, now)
+    return _assign_first(state, now)
+
+
+def _assign_first(state: JobState, now: Millis) -> JobStep:
+    return checks.begin(state, now) if state.check else rounds.start_round(state, now)
 
 
 def _select_roster(state: JobState, opened: EscrowOpened) -> Roster | None:
@@ -301,7 +327,7 @@ def _on_keys_wrapped(state: JobState, event: JobEvent, now: Millis) -> JobStep:
     recipients = f"{len(event.evidence)} attested enclaves" if event.evidence else f"{len(event.wraps)} members"
     state = replace(state, wraps=event.wraps, evidence=event.evidence)
     state = note(state, now, f"input key wrapped by the client for {recipients}")
-    return rounds.start_round(state, now)
+    return _assign_first(state, now)
 
 
 def _on_restarted(state: JobState, event: JobEvent, now: Millis) -> JobStep:

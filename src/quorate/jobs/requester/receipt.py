@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from quorate.cohort.selection import wrapped_members
+from quorate.cohort.selection import list_members
 from quorate.crypto.checkpoints import last_era
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.crypto.signing import node_id
@@ -32,7 +32,6 @@ from quorate.model.units import NodeId
 from quorate.model.validators import Handover
 from quorate.receipt.parsed_receipt import ParsedReceipt, list_signed_parts, map_keys_to_accounts
 from quorate.receipt.trust_assumptions import simulated_list, trust_list
-from quorate.verify.methods import method_of
 from quorate.verify.verdicts import build_verdict
 
 
@@ -69,17 +68,18 @@ def build_receipt(
             field="job",
             fix=f"wait for the job to end: quorate status {state.job_id.hex()[:12]} --watch",
         )
+    drawn = state.check.drawn if state.check else None
     draft = Receipt(
         simulated=(),
         trust=(),
         genesis=genesis,
-        handovers=tuple(keys.handovers[: last_era((state.escrow, state.settlement, keys.replaced))]),
+        handovers=tuple(keys.handovers[: last_era((state.escrow, state.settlement, keys.replaced, drawn))]),
         job=state.job,
         offers=_select_offers(state, offers),
         roster=state.roster,
         agreement=state.agreement_signed,
         escrow=state.escrow,
-        rounds=tuple(_build_round_record(past, own) for past in state.rounds),
+        rounds=tuple(_build_round_record(past, own) for past in state.rounds if past.slots),
         evidence=_collect_enclave_evidence(state),
         deliveries=tuple(signed for signed in own if signed.noun == "delivery_ack"),
         verdict=build_verdict(state.terms, state.agreement_id, (), None, reexecuted=False),
@@ -91,6 +91,7 @@ def build_receipt(
         replaced=keys.replaced,
         bundles=(),
         stamps=(),
+        confirmers=drawn,
     )
     # Compute the verdict from the receipt's own evidence, as a verifier will, not from this node's state.
     draft = msgspec.structs.replace(draft, verdict=ParsedReceipt(draft).ruling.verdict)
@@ -99,11 +100,15 @@ def build_receipt(
 
 
 def list_drawn_members(state: JobState) -> tuple[NodeId, ...]:
-    """Return the providers that may be assigned to the job, in the order of the random draw. The receipt shows their
-    offers.
-    """
-    terms = state.terms
-    return wrapped_members(state.order, method_of(terms.proof).places, terms.rounds, terms.reserves)
+    """Return the providers that may be assigned to the job, in the order of the random draw."""
+    return list_members(state.order, state.terms)
+
+
+def list_shown_members(state: JobState) -> tuple[NodeId, ...]:
+    """Return the drawn providers whose offers the receipt shows. A check draws its whole pool, so only those that it
+    has asked are shown."""
+    asked = {slot.member for past in state.rounds for slot in past.slots}
+    return tuple(member for member in list_drawn_members(state) if member in asked or not state.check)
 
 
 def _select_offers(state: JobState, offers: Sequence[Signed]) -> tuple[Signed, ...]:
@@ -111,8 +116,8 @@ def _select_offers(state: JobState, offers: Sequence[Signed]) -> tuple[Signed, .
     assert state.roster is not None
     by_digest = {body_digest("offer", signed.body): signed for signed in offers}
     named = {entry.provider: entry.offer for entry in state.roster.entries}
-    found = tuple(by_digest.get(named[member]) for member in list_drawn_members(state))
-    missing = [member for member, signed in zip(list_drawn_members(state), found, strict=True) if signed is None]
+    found = tuple(by_digest.get(named[member]) for member in list_shown_members(state))
+    missing = [member for member, signed in zip(list_shown_members(state), found, strict=True) if signed is None]
     if missing:
         raise NotFinished(
             f"the receipt needs the signed offer of member {missing[0].hex()[:8]}, which this node does not have",

@@ -17,7 +17,6 @@ from collections.abc import Mapping
 
 import msgspec
 
-from quorate.crypto.digests import remembered_digest
 from quorate.errors import cause_and_fix
 from quorate.jobs.events import Received
 from quorate.jobs.requester import absences, endings, spare_members, split_votes
@@ -26,6 +25,7 @@ from quorate.jobs.requester.state import (
     GOODBYE,
     LATE,
     NEVER_STARTED,
+    OVERDUE,
     STAYED_AWAY,
     TOO_FEW_LEFT,
     Arrival,
@@ -41,7 +41,13 @@ from quorate.jobs.requester.state import (
     with_round,
     with_slot,
 )
-from quorate.jobs.requester.statements import build_assignment, build_cancel_order, collect_reveals, is_valid_reveal
+from quorate.jobs.requester.statements import (
+    build_assignment,
+    build_cancel_order,
+    collect_reveals,
+    is_own_assignment,
+    is_valid_reveal,
+)
 from quorate.jobs.requester.timeouts import (
     PROBE_MS,
     QUIET_MS,
@@ -82,10 +88,10 @@ def start_round(state: JobState, now: Millis) -> JobStep:
     current = Round(number=len(state.rounds) + 1, width=width, drawn=len(slots), slots=slots)
     state = replace(state, stage="round", stage_ms=now, rounds=(*state.rounds, current), decided_ms=Millis(0))
     state = note(state, now, f"round {current.number}: drawn {', '.join(member.hex()[:8] for member in cohort)}")
-    return state, _send_assignments(state, *cohort)
+    return state, send_assignments(state, *cohort)
 
 
-def _send_assignments(state: JobState, *members: NodeId, again: bool = False) -> tuple[Effect, ...]:
+def send_assignments(state: JobState, *members: NodeId, again: bool = False) -> tuple[Effect, ...]:
     """Return the messages that assign the job to `members`: the job's description (`Brief`) and an assignment for each.
 
     `again` means that they were sent before. The encrypted keys of a private job are random, so they must be saved
@@ -131,7 +137,7 @@ def on_message(state: JobState, event: Received, now: Millis) -> JobStep:
     if isinstance(value, Ack):
         return _on_ack(state, slot, value, event, now)
     if isinstance(value, Started):
-        return _on_started(state, slot, value, now)
+        return on_started(state, slot, value, now)
     if isinstance(value, Commit):
         return _on_commit(state, slot, value, event, now)
     return _on_reveal(state, slot, value, now)
@@ -143,7 +149,7 @@ def _on_ack(state: JobState, slot: Slot, ack: Ack, event: Received, now: Millis)
 
     `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
     """
-    if ack.assignment != remembered_digest(build_assignment(state, state.current, slot.member)):
+    if not is_own_assignment(state, slot, ack.assignment):
         return state, ()
     if ack.refusal and not spare_members.may_withdraw(state, slot):
         return state, ()
@@ -156,7 +162,7 @@ def _on_ack(state: JobState, slot: Slot, ack: Ack, event: Received, now: Millis)
     return with_round(state, with_slot(state.current, msgspec.structs.replace(slot, ack=event.signed))), ()
 
 
-def _on_started(state: JobState, slot: Slot, started: Started, now: Millis) -> JobStep:
+def on_started(state: JobState, slot: Slot, started: Started, now: Millis) -> JobStep:
     """Record that the provider in `slot` has started the job's program. Its run timeout counts from now.
 
     `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
@@ -178,17 +184,10 @@ def _on_commit(state: JobState, slot: Slot, commit: Commit, event: Received, now
 
     `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
     """
-    # A commitment counts only for the assignment that this node sent, so one from another round or job cannot be
-    # replayed.
-    if commit.assignment != remembered_digest(build_assignment(state, state.current, slot.member)):
+    if not is_own_assignment(state, slot, commit.assignment):
         return state, ()
     if slot.commit is not None:
-        if commit.commit == slot.commitment or slot.reported:
-            return state, ()
-        state = with_round(state, with_slot(state.current, msgspec.structs.replace(slot, reported=True)))
-        # Two signed commitments for one assignment prove misbehaviour, and the ledger takes the member's bond (R8).
-        proof = Equivocation(network=state.terms.network, first=slot.commit, second=event.evidence)
-        return note(state, now, f"{slot.member.hex()[:8]} signed two commitments: reported"), (Post(proof),)
+        return report_second_commitment(state, slot, commit, event, now)
     if state.stage != "round":
         return state, ()
     slot = msgspec.structs.replace(
@@ -196,6 +195,15 @@ def _on_commit(state: JobState, slot: Slot, commit: Commit, event: Received, now
     )
     state = replace(with_round(state, with_slot(state.current, slot)), begun=True)
     return _close_if_ready(_record_enough_commits(state, now), now)
+
+
+def report_second_commitment(state: JobState, slot: Slot, commit: Commit, event: Received, now: Millis) -> JobStep:
+    """Report a member that has signed two commitments for one assignment, so that the ledger takes its bond (R8)."""
+    if slot.commit is None or commit.commit == slot.commitment or slot.reported:
+        return state, ()
+    state = with_round(state, with_slot(state.current, msgspec.structs.replace(slot, reported=True)))
+    proof = Equivocation(network=state.terms.network, first=slot.commit, second=event.evidence)
+    return note(state, now, f"{slot.member.hex()[:8]} signed two commitments: reported"), (Post(proof),)
 
 
 def _record_enough_commits(state: JobState, now: Millis) -> JobState:
@@ -282,7 +290,7 @@ def replace_member(state: JobState, slot: Slot, why: str, now: Millis) -> JobSte
 
     `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
     """
-    state, stop = _drop_member(state, msgspec.structs.replace(slot, commit=None, commitment=b""), why, now)
+    state, stop = drop_member(state, msgspec.structs.replace(slot, commit=None, commitment=b""), why, now)
     if slot.commit is not None:
         state = _record_enough_commits(
             with_round(state, msgspec.structs.replace(state.current, enough_ms=Millis(0))), now
@@ -298,7 +306,7 @@ def _drop_without_substitute(state: JobState, slot: Slot, refusal: str, now: Mil
 
     `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
     """
-    state, stop = _drop_member(state, slot, GAVE_UP, now)
+    state, stop = drop_member(state, slot, GAVE_UP, now)
     if len(state.current.live) >= method_of(state.terms.proof).needed(state.current.width):
         state, effects = _close_if_ready(state, now)
     else:
@@ -309,7 +317,7 @@ def _drop_without_substitute(state: JobState, slot: Slot, refusal: str, now: Mil
     return state, (*stop, *effects)
 
 
-def _drop_member(state: JobState, slot: Slot, why: str, now: Millis) -> JobStep:
+def drop_member(state: JobState, slot: Slot, why: str, now: Millis) -> JobStep:
     """Remove the provider in `slot` from the round for the reason `why`, and tell it to stop if it accepted the job.
 
     Otherwise it would run until its limit for nothing, since the ledger reports the end only to providers that took
@@ -335,8 +343,8 @@ def _close_without_late_members(state: JobState, heard: Mapping[NodeId, Millis],
         return state, ()
     effects = list(_request_roll_call(state) if silent else ())
     for slot in late:
-        why = _classify_silence(slot) if slot in silent else LATE
-        state, stop = _drop_member(state, slot, why, now)
+        why = classify_silence(slot) if slot in silent else LATE
+        state, stop = drop_member(state, slot, why, now)
         effects.extend(stop)
     state, closing = _close_if_ready(state, now)
     return state, (*effects, *closing)
@@ -410,14 +418,14 @@ def _fill_positions(state: JobState, now: Millis) -> JobStep:
     if fresh:
         state = with_round(state, msgspec.structs.replace(current, slots=(*current.slots, *fresh)))
         state = note(state, now, f"replaced by {', '.join(slot.member.hex()[:8] for slot in fresh)}")
-        return state, _send_assignments(state, *(slot.member for slot in fresh))
+        return state, send_assignments(state, *(slot.member for slot in fresh))
     method = method_of(state.terms.proof)
     if method.reexecuted(current.width) and len(current.live) < method.needed(current.width):
         return _abort_round(state, now)
     effects: list[Effect] = []
     if absences.is_long_vote(state, now) and not absences.can_reach_quorum(state):
         for slot in (slot for slot in current.live if slot.commit is None):
-            state, stop = _drop_member(state, slot, TOO_FEW_LEFT, now)
+            state, stop = drop_member(state, slot, TOO_FEW_LEFT, now)
             effects.extend(stop)
     state, closing = _close_if_ready(state, now)
     return state, (*effects, *closing)
@@ -511,7 +519,7 @@ def on_delivery(state: JobState, sender: NodeId, value: Delivery, now: Millis) -
 
     `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
     """
-    if state.stage not in ("opening", "delivering") or value.agreement != state.agreement_id or value.member != sender:
+    if state.stage == "stopping" or value.agreement != state.agreement_id or value.member != sender:
         return state, ()
     opening = collect_reveals(state.current).get(sender) if state.rounds else None
     known = any(arrival.member == sender for arrival in state.arrivals)
@@ -588,7 +596,7 @@ def _compute_allowed_silence_ms(state: JobState, last_ms: Millis) -> int:
     return max(SILENCE_MS if state.value.core.is_drawn_by_ledger else RETURN_MS, last_ms - state.stage_ms)
 
 
-def _classify_silence(slot: Slot) -> str:
+def classify_silence(slot: Slot) -> str:
     """Return why a provider that sends nothing is dropped: "silent" if it had accepted the job, and otherwise
     "unreached".
     """
@@ -606,9 +614,9 @@ def _find_reason_to_drop(state: JobState, slot: Slot, heard: Mapping[NodeId, Mil
     last_ms = slot.last_heard(heard)
     is_silent = now > last_ms + SILENCE_MS and not absences.is_long_vote(state, now)
     if is_silent and now > last_ms + _compute_allowed_silence_ms(state, last_ms):
-        return _classify_silence(slot)
+        return classify_silence(slot)
     if slot.started_ms and now > compute_commit_deadline(state, slot) + RUN_GRACE_MS:
-        return "timed out waiting for its result"
+        return OVERDUE
     # If the job allows a wait, or without a substitute, the member keeps its position until the round times out.
     timeouts = state.value.core.timeouts
     if (
@@ -693,7 +701,7 @@ def on_member_returned(state: JobState, member: NodeId, now: Millis) -> JobStep:
     if not is_awaited(state, slot):
         return state, ()
     if slot.commit is None and not slot.came_back:
-        slot = msgspec.structs.replace(_restart_member_timeouts(slot, now), came_back=True)
+        slot = msgspec.structs.replace(restart_member_timeouts(slot, now), came_back=True)
         state = with_round(state, with_slot(state.current, slot))
     elif slot.commit is None and absences.may_begin_again(state, slot, now):
         slot = msgspec.structs.replace(slot, started_ms=Millis(0))
@@ -706,7 +714,7 @@ def _build_retry(state: JobState, slot: Slot) -> tuple[Effect, ...]:
     commitment, vote or result.
     """
     if state.stage == "round":
-        return _send_assignments(state, slot.member, again=True) if is_awaited(state, slot) else ()
+        return send_assignments(state, slot.member, again=True) if is_awaited(state, slot) else ()
     assert state.current.close is not None
     return (
         (Send(slot.member, state.current.close), *endings.forward_reveals(state, slot))
@@ -746,7 +754,7 @@ def next_tick_ms(state: JobState) -> Millis:
     return Millis(due_ms)
 
 
-def _restart_member_timeouts(slot: Slot, now: Millis) -> Slot:
+def restart_member_timeouts(slot: Slot, now: Millis) -> Slot:
     """Return a provider's record in a job's round, with its timeouts counted from `now`.
 
     `now` is the node's time in Unix milliseconds.
@@ -776,7 +784,7 @@ def resume(state: JobState, now: Millis) -> JobStep:
     """
     if not state.rounds:
         return state, ()
-    slots = tuple(_restart_member_timeouts(slot, now) for slot in state.current.slots)
+    slots = tuple(restart_member_timeouts(slot, now) for slot in state.current.slots)
     enough_ms = now if state.current.enough_ms else Millis(0)
     state = with_round(state, msgspec.structs.replace(state.current, slots=slots, enough_ms=enough_ms))
     if state.stage in ("opening", "delivering"):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from quorate.cohort.selection import candidates, wrapped_members
+from quorate.cohort.selection import candidates, list_members
 from quorate.jobs.requester.state import JobState, Slot
 from quorate.model.units import NodeId
 from quorate.verify.methods import method_of
@@ -52,5 +52,5 @@ def _list_eligible_members(state: JobState, former: frozenset[NodeId]) -> tuple[
     Only these have an encrypted copy of the input key, and only these count as drawn on the ledger.
     """
     terms = state.terms
-    allowed = set(wrapped_members(state.order, method_of(terms.proof).places, terms.rounds, terms.reserves))
+    allowed = set(list_members(state.order, terms))
     return tuple(entry.provider for entry in candidates(state.order, former) if entry.provider in allowed)

@@ -4,7 +4,7 @@ states.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import lru_cache
 from typing import Any, Literal, TypeAlias
 
@@ -21,7 +21,7 @@ from quorate.model.effects import Effect
 from quorate.model.enclave import MemberEvidence
 from quorate.model.job import Job
 from quorate.model.market.request_for_offers import Ask
-from quorate.model.offer import Offer
+from quorate.model.offer import Offer, Prices
 from quorate.model.outcome import Ending, ending_of
 from quorate.model.payments.channel import Voucher
 from quorate.model.runs.trap import RunStatus
@@ -31,6 +31,7 @@ from quorate.model.transaction import ProofFiles
 from quorate.model.units import Digest, JobId, Millis, NodeId
 from quorate.model.verdict import Tally, Verdict
 from quorate.privacy.tiers import tier_of
+from quorate.verify.check.counting import Verdict as CheckVerdict
 
 # In "wraps" the client encrypts the input key, in "opening" the votes are revealed, and in "collecting" differing
 # results are fetched. In "here" the requester's own node runs the job.
@@ -55,6 +56,7 @@ LATE = "late, enough others were done"
 NEVER_STARTED = "timed out waiting for it to start"
 GAVE_UP = "gave up waiting for a free slot"
 STAYED_AWAY = "did not return in time"
+OVERDUE = "timed out waiting for its result"
 TOO_FEW_LEFT = "too few others were left for a quorum"
 
 
@@ -161,6 +163,25 @@ class Note(msgspec.Struct, frozen=True):
     text: str
 
 
+class CheckRecord(msgspec.Struct, frozen=True, kw_only=True):
+    """What a job with the proof `confirm` needs beside its one round (`checks.py`).
+
+    The escrow covers `places` runs at their limits, and `highest` has the pool's highest prices. `drawn` proves the
+    draw that followed the commitment of the `lead`. `awaited` names the absent operators if no result can stand without
+    them. `posted_ms` is the time of the last request to the ledger that is still unmet.
+    """
+
+    highest: Prices
+    places: int
+    lead: NodeId | None = None
+    drawn: Proven | None = None
+    distrusted: tuple[str, ...] = ()
+    awaited: tuple[str, ...] = ()
+    lacks_credits: bool = False
+    posted_ms: Millis = Millis(0)
+    reviewed_ms: Millis = Millis(0)
+
+
 class JobState(msgspec.Struct, frozen=True, kw_only=True):
     """Everything that a restarted node needs to continue a job.
 
@@ -183,7 +204,7 @@ class JobState(msgspec.Struct, frozen=True, kw_only=True):
     agreement_signed: Signed | None = None
     roster: Roster | None = None
     ask: Ask | None = None  # the job's request for bids
-    answers: tuple[Signed, ...] = ()  # the providers' signed bids
+    answers: tuple[Signed, ...] = ()  # the providers' signed bids, or the last offers of sleepers
     escrow: Proven | None = None
     beacon: bytes = b""
     escrow_ms: Millis = Millis(0)
@@ -210,6 +231,7 @@ class JobState(msgspec.Struct, frozen=True, kw_only=True):
     voucher: Voucher | None = None
     passed: tuple[bytes, ...] = ()
     moved_ms: Millis = Millis(0)
+    check: CheckRecord | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def state(self) -> StateWord:
@@ -385,7 +407,8 @@ def _compute_draw_order(roster: Roster, agreement: bytes, beacon: bytes) -> tupl
 class Matched(msgspec.Struct, frozen=True):
     """Enough offers fit the job. `roster` lists the candidates, and is None for a contract call, whose members the
     ledger picks. `removed` has a history line for each excluded node. If the job requested bids (`ask`), `answers` has
-    the signed bids, which the ledger must verify. If a payment channel pays, `offer` is its provider's offer."""
+    the signed bids, which the ledger must verify. If a payment channel pays, `offer` is its provider's offer. For
+    a check, `answers` has the last offers of sleepers, and `highest` the pool's highest prices."""
 
     agreement: Agreement
     roster: Roster | None
@@ -393,6 +416,7 @@ class Matched(msgspec.Struct, frozen=True):
     ask: Ask | None = None
     answers: tuple[Signed, ...] = ()
     offer: Offer | None = None
+    highest: Prices | None = None
 
 
 class Unmatched(msgspec.Struct, frozen=True):
@@ -465,6 +489,39 @@ class OwnRunEnded(msgspec.Struct, frozen=True):
     refusal: str = ""
 
 
+class OrderDrawn(msgspec.Struct, frozen=True):
+    """The ledger has drawn the order of a check's confirmers."""
+
+    proof: Proven
+
+
+class Extended(msgspec.Struct, frozen=True):
+    """The escrow of a check now covers this many runs."""
+
+    places: int
+
+
+class Decided(msgspec.Struct, frozen=True):
+    """The verdict of a check is final: no earlier check of its user holds it back."""
+
+    verdict: CheckVerdict
+
+
+class Reviewed(msgspec.Struct, frozen=True, kw_only=True):
+    """What the node knows beyond one undecided check.
+
+    `loads` counts its unfinished assignments at each provider, and `running` those that have started. `is_feeding`
+    means that other jobs of the user still wait for their leads, so that a wait for sleepers delays nothing.
+    """
+
+    distrusted: frozenset[str]
+    heard: Mapping[NodeId, Millis]
+    is_absent: Callable[[NodeId], bool]
+    loads: Mapping[NodeId, int]
+    running: Mapping[NodeId, int]
+    is_feeding: bool
+
+
 class CancelAsked(msgspec.Struct, frozen=True):
     """The user has asked to cancel the job."""
 
@@ -500,6 +557,10 @@ JobEvent: TypeAlias = (
     | ProofHeld
     | ProofRefuted
     | OwnRunEnded
+    | OrderDrawn
+    | Extended
+    | Decided
+    | Reviewed
     | CancelAsked
     | Tick
     | Returned
@@ -548,6 +609,11 @@ def note(state: JobState, now: Millis, text: str) -> JobState:
 def with_round(state: JobState, current: Round) -> JobState:
     """Return the job's state with its latest round (attempt) replaced by `current`."""
     return msgspec.structs.replace(state, rounds=(*state.rounds[:-1], current))
+
+
+def with_check(state: JobState, **changes: Any) -> JobState:
+    assert state.check
+    return msgspec.structs.replace(state, check=msgspec.structs.replace(state.check, **changes))
 
 
 def with_slot(current: Round, changed: Slot) -> Round:

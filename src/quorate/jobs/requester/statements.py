@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from functools import lru_cache
 
-from quorate.crypto.digests import digest
+from quorate.crypto.digests import digest, remembered_digest
 from quorate.jobs.requester.state import JobState, Round, Slot, derive_cohort_salt
 from quorate.model.assignment import Assignment, CancelOrder
 from quorate.model.claim import Commit, DeliveryAck, Opening
@@ -31,6 +31,11 @@ def build_assignment(state: JobState, current: Round, member: NodeId) -> Assignm
     )
 
 
+def is_own_assignment(state: JobState, slot: Slot, assignment: Digest) -> bool:
+    """Return whether a message names the assignment that this node sent, and not one of another round or job."""
+    return assignment == remembered_digest(build_assignment(state, state.current, slot.member))
+
+
 @lru_cache(maxsize=1024)
 def _commit_to_cohort(secret: bytes, number: int, drawn: tuple[NodeId, ...]) -> Digest:
     """Return a salted hash that fixes, but hides, which providers were `drawn` for a job's round `number`.
@@ -45,10 +50,10 @@ def collect_reveals(current: Round) -> dict[NodeId, Opening]:
     """Return the votes that the providers have revealed in a job's round, by provider, in the order of the round's list
     of commitments.
 
-    There are none while the round still collects commitments.
+    A vote has none while it still collects commitments. A check has no such list, and keeps the order of assignment.
     """
-    listed = current.close.members if current.close else ()
     revealed = {slot.member: slot.opening for slot in current.slots if slot.opening is not None}
+    listed = current.close.members if current.close else revealed
     return {member: revealed[member] for member in listed if member in revealed}
 
 

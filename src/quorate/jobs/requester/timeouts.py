@@ -16,6 +16,7 @@ from quorate.market.slot_waits import (
     compute_late_refusal_ms,
     compute_transfer_only_ms,
     keeps_waiting_members,
+    waits_for_sleepers,
 )
 from quorate.model.units import HOUR_MS, Millis
 from quorate.verify.methods import method_of
@@ -51,6 +52,8 @@ STOP_PROBE_MS = 400
 STOP_SILENCE_MS = 1_500
 """The node stops waiting for a member that is silent this long after an order to stop. If that member still runs the
 job, the node responds to its next heartbeat with the order again."""
+CHECK_MARGIN_MS = 60_000
+"""A check gives up this long before its agreement ends, so that its members can still be stopped and paid."""
 HASTY_FACTOR = 10
 HASTY_RUN_MS_MIN = 10_000
 """A commitment is *hasty* if another member's run took at least this long, and `HASTY_FACTOR` times as long."""
@@ -61,6 +64,7 @@ LEDGER_FIX = "start or reconnect the sequencer, or the validators that quorate l
 """The advice for a job whose ledger has stopped, where a longer timeout would not help."""
 WAIT_FIX = "increase --wait-seconds (wait_ms), or submit the job again when providers are free"
 """The advice for a job that has used up its wait for a slot."""
+SLEEPERS_FIX = "submit the job again when they are back, or name the others with --operators"
 NAMED_MAX = 4
 """The maximum number of providers that a timeout message lists by name."""
 
@@ -95,7 +99,7 @@ def phase_deadline(state: JobState) -> Millis:
         keys_ms = timeouts.transfer_ms if state.terms.is_joint else compute_transfer_only_ms(timeouts)
         return Millis(state.escrow_ms + keys_ms)
     if state.stage == "round":
-        return _compute_round_deadline(state)
+        return _compute_check_deadline(state) if state.check else _compute_round_deadline(state)
     if state.stage == "delivering" and state.settlement and any(is_large(slot.opening) for slot in state.current.slots):
         # the large result is paid for, so allow time to fetch it from the ledger
         return Millis(state.stage_ms + max(timeouts.verify_ms, HOUR_MS))
@@ -104,6 +108,20 @@ def phase_deadline(state: JobState) -> Millis:
     if state.stage == "stopping":
         return Millis(state.stage_ms + STOP_MS)
     return Millis(1 << 62)
+
+
+def _compute_check_deadline(state: JobState) -> Millis:
+    """Return when a check gives up: before its agreement ends or, if its user has limited the wait, once nobody has
+    worked on it for that long."""
+    terms = state.terms
+    last_ms = terms.settle_by_ms - CHECK_MARGIN_MS
+    if waits_for_sleepers(terms.timeouts):
+        return Millis(last_ms)
+    started = (slot for slot in state.current.slots if slot.started_ms and not slot.away_ms)
+    worked_ms = max(
+        (slot.committed_ms or compute_commit_deadline(state, slot) + OPEN_MS for slot in started), default=0
+    )
+    return Millis(min(last_ms, max(state.stage_ms, worked_ms) + terms.timeouts.until_start_ms))
 
 
 def _compute_round_deadline(state: JobState) -> Millis:
@@ -263,6 +281,10 @@ def describe_awaited(state: JobState) -> str:
         fix = "submit the job again, and keep the client running until the job is accepted"
         return f"the client that submitted it to send the key of its input; fix: {fix}"
     live = state.current.live
+    if state.stage == "round" and state.check and state.check.lacks_credits:
+        return "free credits for a further run; fix: submit the job again when you have more credits"
+    if state.stage == "round" and state.check and state.check.awaited:
+        return f"operators to come back online ({', '.join(state.check.awaited)}); fix: {SLEEPERS_FIX}"
     if state.stage == "round" and (away := [slot for slot in live if slot.away_ms]):
         return f"{_name_providers(state, away)} to come back online; fix: submit the job again"
     if state.stage == "round" and (unstarted := [slot for slot in live if not slot.started_ms]):
@@ -294,6 +316,8 @@ def name_running_timeout(state: JobState) -> str:
         return "transfer"
     if state.stage == "here":
         return "run"
+    if state.stage == "round" and state.check:
+        return "run" if any(slot.started_ms and not slot.commit for slot in state.current.live) else "transfer"
     if state.stage == "round":
         return "transfer" if any(slot.away_ms or not slot.started_ms for slot in state.current.live) else "run"
     return "verify" if state.stage in ("opening", "delivering", "collecting") else "none"

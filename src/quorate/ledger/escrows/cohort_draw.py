@@ -23,10 +23,21 @@ from quorate.ledger.immutable_map import Table
 from quorate.ledger.penalties.jury import seat_jury
 from quorate.ledger.penalties.sureties import bind_sureties, find_uncovered_provider
 from quorate.ledger.rule import BlockContext, Done
-from quorate.ledger.state import Answered, Escrow, State, Undrawn, UseReports, credit_account, replace, with_escrow
+from quorate.ledger.state import (
+    Answered,
+    Escrow,
+    PostedLead,
+    State,
+    Undrawn,
+    UseReports,
+    credit_account,
+    replace,
+    with_escrow,
+)
 from quorate.ledger.status_codes import Refusal
 from quorate.market.pricing import term_ms_least
 from quorate.model.agreement import EscrowOpened
+from quorate.model.checks import ConfirmersDrawn
 from quorate.model.protocols import RULES
 from quorate.model.serialization.codec import Value
 from quorate.model.units import MicroCredits, Millis
@@ -64,7 +75,7 @@ def draw_members(state: State, undrawn: Undrawn, block: BlockContext) -> Done:
     )
     roster = panel.roster if panel else record.roster
     terms = build_terms(
-        agreement, undrawn.agreement_id, roster, prices=record.prices, beacon=event.beacon, meter=undrawn.meter
+        agreement, undrawn.agreement_id, roster, record.prices, event.beacon, undrawn.meter, undrawn.check
     )
     escrow = Escrow(
         terms=terms,
@@ -81,6 +92,24 @@ def draw_members(state: State, undrawn: Undrawn, block: BlockContext) -> Done:
         uses=UseReports() if RULES[state.protocol].pays_unfinished_runs else msgspec.UNSET,
     )
     return Done(with_escrow(bind_sureties(state, undrawn, terms.members), escrow), (event,))
+
+
+def draw_confirmers(state: State, posted: PostedLead, block: BlockContext) -> Done:
+    """Fix the order in which the other operators of a check confirm its lead, with the entropy of `block`."""
+    escrow = state.escrows[posted.agreement]
+    check = escrow.terms.check
+    assert check
+    event = check.drawn or ConfirmersDrawn(
+        network=state.network,
+        agreement=posted.agreement,
+        lead=posted.lead,
+        commitment=posted.commitment,
+        beacon=digest("confirmers beacon", block.entropy32, posted.agreement),
+        height=block.height,
+        time_ms=Millis(block.time_ms),
+    )
+    terms = msgspec.structs.replace(escrow.terms, check=msgspec.structs.replace(check, drawn=event))
+    return Done(with_escrow(state, msgspec.structs.replace(escrow, terms=terms)), (event,))
 
 
 def draw_pending(state: State, block: BlockContext) -> tuple[State, tuple[Late, ...]]:
@@ -114,7 +143,12 @@ def draw_pending(state: State, block: BlockContext) -> tuple[State, tuple[Late, 
         else:
             state, events = draw_members(state, undrawn, block)
             late += (Late(event, keys) for event in events)
-    return state, tuple(late)
+    for posted in state.posted_leads:
+        state = replace(state, answered=_drop_responses(state, [posted.key]))
+        if (escrow := state.escrows.get(posted.agreement)) and escrow.settlement is None:
+            state, events = draw_confirmers(state, posted, block)
+            late += (Late(event, (posted.key,)) for event in events)
+    return replace(state, posted_leads=()), tuple(late)
 
 
 def _drop_responses(state: State, keys: Iterable[bytes]) -> Table[bytes, Answered]:

@@ -30,13 +30,26 @@ from quorate.ledger.penalties import jury
 from quorate.ledger.penalties.sureties import find_uncovered_provider
 from quorate.ledger.rate_limits import UNRUN_JOBS, consume_quota
 from quorate.ledger.rule import Done, Incoming, require_proof_method
-from quorate.ledger.state import AskUse, Escrow, RosterRecord, State, Surety, Taken, Undrawn, credit_account, replace
+from quorate.ledger.sleepers import is_asleep
+from quorate.ledger.state import (
+    NEVER_MS,
+    AskUse,
+    Escrow,
+    RosterRecord,
+    State,
+    Surety,
+    Taken,
+    Undrawn,
+    credit_account,
+    replace,
+)
 from quorate.ledger.status_codes import Refusal, Status, refuse_if
 from quorate.market.asks.buyer import wanted_of
 from quorate.market.bonds import fees_micro, paid_days, surety_micro
 from quorate.market.offer_fit import broken_terms, lacks_function
 from quorate.market.pricing import escrow_micro, job_price_at_most, meter_of, priced, spend_at_most, term_ms_least
 from quorate.model.agreement import Agreement, Roster, RosterEntry
+from quorate.model.checks import SLEEP_MS_MAX
 from quorate.model.contracts.contract_call import ContractCall
 from quorate.model.demands import OWN_SEQUENCER
 from quorate.model.job import Job, JobCore
@@ -45,6 +58,7 @@ from quorate.model.serialization.codec import decode
 from quorate.model.signing.signed_statements import Signed
 from quorate.model.transaction import OpenEscrow
 from quorate.model.units import DAY_MS, HOUR_MS, ROUNDS_MAX, Digest, JobId
+from quorate.verify.check.evidence import CheckTerms
 from quorate.verify.methods import method_of
 
 HOLDS_MS_MAX = 31 * DAY_MS
@@ -76,7 +90,10 @@ def open_escrow(state: State, call: Incoming[OpenEscrow]) -> Done:
     request = _decode_request(state, call)
     _check_parties(state, call, request)
     _check_terms(state, call.block.time_ms, request)
-    state, answers = use_ask_offers(state, call.block.time_ms, call.value, request.job.core)
+    if request.agreement.proof.is_check:
+        answers = _read_sleepers_offers(state, call.block.time_ms, call.value)
+    else:
+        state, answers = use_ask_offers(state, call.block.time_ms, call.value, request.job.core)
     if request.job.core.disputes:
         jury_case = jury.check_dispute(state, call.block.time_ms, request.job, request.agreement, call.value.roster)
         record = _build_ledger_roster(state, jury_case.offers, request.agreement)
@@ -132,6 +149,7 @@ def _build_undrawn(state: State, call: Incoming[OpenEscrow], request: _Request, 
         dispute=request.job.core.disputes,
         meter=meter_of(request.job),
         pledge_micro=jury.pledge_due_micro(state, request.job.core),
+        check=CheckTerms.of(request.job.core, record.roster) if request.agreement.proof.is_check else msgspec.UNSET,
     )
 
 
@@ -237,34 +255,43 @@ def _resolve_roster(
     if roster is None:
         raise Refusal(Status.ROSTER_UNKNOWN)
     refuse_if(value_digest(roster) != agreement.roster, Status.ROSTER_MISMATCH)
-    record = _check_roster(state, now, roster, agreement.roster, answers)
-    return state if answers else replace(state, rosters=state.rosters.put(agreement.roster, record)), record
+    record = _check_roster(state, now, roster, agreement, answers)
+    return state if answers or not all(entry.can_be_asked for entry in roster.entries) else replace(
+        state, rosters=state.rosters.put(agreement.roster, record)
+    ), record
 
 
-def _check_roster(state: State, now: int, roster: Roster, key: Digest, answers: Mapping[Digest, Offer]) -> RosterRecord:
-    """Verify a roster with the digest `key`, and return it with its prices and limits.
+def _check_roster(
+    state: State, now: int, roster: Roster, agreement: Agreement, answers: Mapping[Digest, Offer]
+) -> RosterRecord:
+    """Verify the roster of an agreement, and return it with its prices and limits.
 
-    Raise Refusal unless it is sorted, names valid offers and states the true operators. `answers` has the offers made
-    only for this buyer's ask, by digest.
+    Raise Refusal unless it is sorted, names valid offers and states the true operators. `answers` has the offers that
+    came with the transaction, by digest.
     """
     entries = roster.entries
     names = [entry.provider for entry in entries]
     ordered = bool(names) and all(low < high for low, high in pairwise(names))
     refuse_if(not ordered, Status.ROSTER_UNSORTED)
+    is_check = agreement.proof.is_check
     offers: list[Offer] = []
     for entry in entries:
+        if is_check and not entry.can_be_asked and entry.provider in state.accounts:
+            continue
         offer = answers.get(entry.offer) or state.offers.get(entry.offer)
         if offer is None or offer.provider != entry.provider:
             raise Refusal(Status.OFFER_NOT_STANDING, entry.provider.hex()[:16])
         offers.append(offer)
-    late = [offer for offer in offers if offer.expires_ms <= now]
+    refuse_if(not offers, Status.COHORT_TOO_LARGE, "0 operators")
+    sleepers = {offer.provider for offer in answers.values()} if is_check else set()
+    late = [offer for offer in offers if offer.expires_ms <= now and offer.provider not in sleepers]
     refuse_if(bool(late), Status.OFFER_EXPIRED, late[0].provider.hex()[:16] if late else "")
     for entry in entries:
         # The draw takes one member per operator, so a false operator name could give one party several votes.
         admitted = state.accounts[entry.provider]
         renamed = (entry.operator, entry.neighbourhood) != (admitted.operator, admitted.neighbourhood)
         refuse_if(renamed, Status.OPERATOR_MISMATCH, entry.provider.hex()[:16])
-    return _summarise_roster(state, roster, key, offers)
+    return _summarise_roster(state, roster, agreement.roster, offers)
 
 
 def _build_panel_roster(
@@ -306,7 +333,7 @@ def _summarise_roster(state: State, roster: Roster, key: Digest, offers: Sequenc
         roster=roster,
         digest=key,
         version=state.offers_version,
-        expires_ms=min(offer.expires_ms for offer in offers),
+        expires_ms=min((offer.expires_ms for offer in offers if offer.expires_ms > state.time_ms), default=NEVER_MS),
         operators=operators(roster),
         engines=frozenset(offer.engine for offer in offers),
         prices={offer.provider: offer.prices for offer in offers},
@@ -326,7 +353,9 @@ def _apply_job_prices(
     """
     if not core.privacy and not core.program.function:
         return record
-    offers = [answers.get(entry.offer) or state.offers[entry.offer] for entry in record.roster.entries]
+    offers = [
+        answers.get(entry.offer) or state.offers[entry.offer] for entry in record.roster.entries if entry.can_be_asked
+    ]
     served = all({tier.name for tier in offer.tiers}.issuperset(core.privacy) for offer in offers)
     refuse_if(not served, Status.DEMANDS_UNMET, "an offer lacks the privacy tier")
     refuse_if(any(lacks_function(core, offer) for offer in offers), Status.DEMANDS_UNMET, "an offer lacks the function")
@@ -430,6 +459,23 @@ def use_ask_offers(state: State, now: int, order: OpenEscrow, core: JobCore) -> 
     jobs = state.asks[key].jobs if key in state.asks else 0
     refuse_if(jobs >= ask.jobs, Status.OFFER_USED, f"the offers were for {ask.jobs} job(s)")
     return replace(state, asks=state.asks.put(key, AskUse(jobs=jobs + 1, until_ms=ask.holds_until_ms))), offers
+
+
+def _read_sleepers_offers(state: State, now: int, order: OpenEscrow) -> dict[Digest, Offer]:
+    """Return the offers that come with a check, by digest, so that sleepers can be asked once they are back.
+
+    Raise Refusal unless each is in the roster, and is a recent offer of a provider that has no valid one.
+    """
+    offers = {body_digest("offer", signed.body): _decode_offer(signed) for signed in order.offers}
+    named = {entry.offer for entry in order.roster.entries} if order.roster else set()
+    refuse_if(order.ask is not None or not named.issuperset(offers), Status.OFFER_CHANGED, "the roster names others")
+    refuse_if(len(offers) < len(order.offers), Status.OFFER_CHANGED, "an offer comes twice")
+    for offer in offers.values():
+        name = offer.provider.hex()[:16]
+        refuse_if(offer.network != state.network or bool(offer.answers), Status.OFFER_CHANGED, name)
+        refuse_if(offer.expires_ms + SLEEP_MS_MAX <= now, Status.OFFER_EXPIRED, name)
+        refuse_if(not is_asleep(state, offer.provider, now), Status.OFFER_NOT_STANDING, name)
+    return offers
 
 
 def _decode_offer(signed: Signed) -> Offer:

@@ -78,12 +78,13 @@ def settle_agreement(state: State, call: Incoming[Settle]) -> Done:
     """
     escrow = require_open_escrow(state, call.value.agreement)
     value = call.value
+    own_side = call.signer in (escrow.agreement.node, escrow.agreement.requester)
+    refuse_if(bool(escrow.terms.check) and not own_side, Status.NOT_AUTHORISED, "only its requester settles a check")
     ballots, ruling = examine_evidence(escrow.terms, value.evidence, value.openings, call.verify)
     if ruling.paid or (ruling.conclusive and not awaits_reports(escrow, ruling)):
         ruling = pay_reported_use(escrow, ballots, ruling)
         _require_outcome(escrow, ruling, value.outcome)
         return _close_escrow(state, escrow, ruling, "settle", call.block, (value.outcome,))
-    own_side = call.signer in (escrow.agreement.node, escrow.agreement.requester)
     refuse_if(not own_side, Status.UNDECIDED)
     refuse_if(escrow.pending is not None and not may_continue(escrow, call.block), Status.WINDOW_OPEN)
     return _open_window(state, escrow, ballots, cause="settle", block=call.block)

@@ -40,10 +40,18 @@ from quorate.ledger.state import Escrow, OpenWindows, State, with_escrow
 from quorate.ledger.status_codes import Refusal, Status, refuse_if
 from quorate.model.history.ledger_events import WindowsOpened
 from quorate.model.transaction import ForceCommit, ForceReveal, ForceRound, PostResultPart
-from quorate.model.units import ROUNDS_MAX, Millis, NodeId
+from quorate.model.units import ROUNDS_MAX, Digest, Millis, NodeId
 
 UNSTAKED_MAX = ROUNDS_MAX
 """How often one signer may add evidence in a window without staking a bond: enough for each round's RoundClose."""
+
+
+def _require_forcible(state: State, agreement: Digest) -> Escrow:
+    """Return the open escrow, unless it is that of a check. Its members could otherwise be paid for a result that is
+    not final. They report their use instead (`use_reports`)."""
+    escrow = require_open_escrow(state, agreement)
+    refuse_if(bool(escrow.terms.check), Status.NOT_AUTHORISED, "a check cannot be forced")
+    return escrow
 
 
 def force_round(state: State, call: Incoming[ForceRound]) -> Done:
@@ -51,7 +59,7 @@ def force_round(state: State, call: Incoming[ForceRound]) -> Done:
 
     This opens the commit and reveal windows, and puts the provider's bond at stake. Earlier evidence is kept.
     """
-    escrow = require_open_escrow(state, call.value.agreement)
+    escrow = _require_forcible(state, call.value.agreement)
     before = escrow.pending
     refuse_if(before is not None and before.forced and not may_continue(escrow, call.block), Status.WINDOW_OPEN)
     base = before.ballots if before else NOTHING
@@ -118,7 +126,7 @@ def _replace_seat(ballots: Ballots, ballot: Ballot, changed_seat: Seat) -> Ballo
 
 def force_commit(state: State, call: Incoming[ForceCommit]) -> Done:
     """Accept a member's commitment in an open window, or the RoundClose that fixes whose results count."""
-    escrow = require_open_escrow(state, call.value.agreement)
+    escrow = _require_forcible(state, call.value.agreement)
     pending = escrow.pending
     if pending is None:
         raise Refusal(Status.NO_WINDOW)

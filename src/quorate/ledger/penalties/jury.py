@@ -108,7 +108,8 @@ def build_case(state: State, now: int, key: JobId) -> JuryCase:
     job = decode(escrow.job, Job)
     dispute = _build_dispute(escrow, job)
     assert escrow.settlement is not None
-    proof = jury_proof(state.genesis, replicas=escrow.agreement.proof.replicas, agreed=len(dispute.members))
+    replicas = len(dispute.members) if escrow.terms.check else escrow.agreement.proof.replicas
+    proof = jury_proof(state.genesis, replicas=replicas, agreed=len(dispute.members))
     limit = min(COHORT_MAX, state.genesis.caps.replicas)
     if proof is None:
         raise Refusal(Status.JURY_TOO_SMALL, f"a jury has {limit} members at most, and would not outnumber the cohort")

@@ -13,7 +13,7 @@ from quorate.model.outcome import ENDINGS
 from quorate.model.responses.waits import Wait
 from quorate.model.runs.live_log import StreamName
 from quorate.model.serialization.codec import Value
-from quorate.model.units import Count, Small
+from quorate.model.units import Count, Small, format_roughly
 
 SpotMark = Literal["", "right", "wrong", "doubted"]
 """The result of a spot check. `doubted` means unchecked, from an operator whose latest checked result was wrong."""
@@ -99,6 +99,7 @@ class JobView(msgspec.Struct, frozen=True):
             the printed output and all other files are then one provider's, and unchecked.
         is_checkpoint: Whether the job is a segment of a chain that has asked for another. Its state is `failed`, as for
             any exit code but 0.
+        awaited: The operators that are offline, if the job can have no result until some of them return.
     """
 
     job: str
@@ -158,6 +159,7 @@ class JobView(msgspec.Struct, frozen=True):
     wait: Wait | None = None
     votes_on_files: bool = False
     is_checkpoint: bool = False
+    awaited: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
         """`phase` equals `doing`. A node of release 0.2.0 omits it."""
@@ -257,6 +259,9 @@ class JobView(msgspec.Struct, frozen=True):
     def wait_line(self) -> str:
         """What the job waits for, such as `waiting for a slot (4 of 4 providers busy; about 12 min)`, or an empty
         string if enough of its providers can work."""
+        if self.awaited:
+            limit = f"; gives up after {format_roughly(self.wait.limit_ms)}" if self.wait else ""
+            return f"waiting for operators to return ({', '.join(self.awaited)}{limit})"
         if self.wait is None or not self.wait.cause:
             return ""
         if self.wait.cause == "offline":
@@ -425,6 +430,11 @@ class Risk(msgspec.Struct, frozen=True):
     draws. None if `worst_wrong_ppb` is, or if the node is older than release 0.7.1."""
     thin_batch_wrong_ppb: Small | None = None
     """Like `batch_wrong_ppb`, if only `thin_operators` can be drawn, and all colluders are among them."""
+    mean_wrong_ppb: int | None = None
+    """For a check, the mean number of wrong results among any 1,000 of one user, in parts per 10^9. It is None for
+    other proof methods, and if the colluders are enough for a result."""
+    asleep: tuple[str, ...] = ()
+    """The operators of a check's pool that have no valid offer now."""
     is_three_of_three_safer: bool = False
     """Whether a vote in which all of three members must agree would lower both of these odds."""
 

@@ -11,6 +11,7 @@ SENTENCES = {
     "rule_spot": "spot: 1 claim, 1 in {one_in} compared with a known answer",
     "rule_rerun": "rerun: 1 claim, 1 in {one_in} re-executed",
     "rule_quorum": "quorum: {threshold} of {replicas} equal claims",
+    "rule_confirm": "confirm: {replicas} or more equal claims, in a drawn order or of a majority",
     "rule_attestation": "attestation: 1 claim with the evidence of its enclave",
     "rule_stark": "stark: 1 claim with a proof of its run",
     "rule_own": "own: 1 run on the requester's own node",
@@ -47,6 +48,14 @@ SENTENCES = {
     "proof_quorum": (
         "Proof quorum: the result is right, unless {threshold} of the {replicas} members agreed on a wrong one."
     ),
+    "proof_confirm": (
+        "Proof confirm: the result is right, unless {enough} of the {operators} operators agreed on a wrong one."
+    ),
+    "proof_confirm_order": (
+        "Proof confirm: the operators that confirm the result were drawn after its first commitment. If {colluders} "
+        "of the {operators} operators collude, such a draw favours them in at most {ppm} of a million attempts."
+    ),
+    "thin_pool": "The job allows thin-pool: over a third of the operators suffice for a result, if nobody differs.",
     "proof_attestation": (
         "Proof attestation: one enclave vouches for the result. Whoever holds the key of its root can vouch for any "
         "result."

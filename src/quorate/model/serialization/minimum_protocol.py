@@ -34,8 +34,8 @@ def _versioned_fields(kind: type[msgspec.Struct]) -> tuple[tuple[str, object, in
 
 def _can_be_newer(info: inspect.Type) -> bool:
     match info:
-        case inspect.StructType():
-            return getattr(info.cls, "first_protocol", OLDEST) > OLDEST or bool(_versioned_fields(info.cls))
+        case inspect.StructType():  # `first_protocol` is a number, or a property if it depends on the content
+            return getattr(info.cls, "first_protocol", OLDEST) != OLDEST or bool(_versioned_fields(info.cls))
         case inspect.VarTupleType():
             return _can_be_newer(info.item_type)
         case inspect.TupleType():

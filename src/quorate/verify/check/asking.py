@@ -13,15 +13,19 @@ majority, whose result need not wait for earlier checks."""
 
 
 def choose_operators(
-    check: Check, available: Collection[str], expected: Collection[str], pace: Pace = "prompt"
+    check: Check,
+    available: Collection[str],
+    expected: Collection[str],
+    asleep: Collection[str] = (),
+    pace: Pace = "prompt",
 ) -> list[str]:
-    """Return the fewest `available` operators whose agreement would bring a verdict, or all if they are too few.
+    """Return the fewest `available` operators whose agreement would bring a verdict.
 
-    The `available` ones are awake and have not been asked. The `expected` ones have been asked, and are not late.
+    The `available` ones are awake and have not been asked. The `expected` ones have been asked, and are not late. Those
+    `asleep` may still come. A prompt check waits for them only if it has no other way.
     """
     pending = set(expected).difference(check.claims)
-    unasked = [one for one in check.order if one not in check.claims and one not in pending]
-    usable = [one for one in unasked if one in available]
+    usable = [one for one in check.order if one in available and one not in check.claims and one not in pending]
     missing = check.enough - check.find_commonest()[1] - len(pending)
     by_majority = sorted(usable, key=check.distrusted.__contains__)[: max(0, missing)]
     if pace == "urgent":
@@ -29,7 +33,8 @@ def choose_operators(
     hoped = check.list_agreeing(check.claims[check.lead]) | pending
     if check.find_confirmers(hoped):
         return []
-    confirmers = check.find_confirmers(hoped.union(unasked if pace == "patient" else usable))
+    waits = pace == "patient" or not check.could_stand({*pending, *usable})
+    confirmers = check.find_confirmers(hoped.union(usable, asleep if waits else ()))
     by_order = [one for one in confirmers if one not in hoped]
     if confirmers and len(by_order) <= missing:
         return [one for one in by_order if one in available]

@@ -8,7 +8,7 @@ stands too, and only that can settle a difference.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Hashable, Mapping, Sequence
 from typing import Literal, NamedTuple
 
 import msgspec
@@ -19,7 +19,7 @@ COPIES = 3
 class Claim(NamedTuple):
     """What an operator says of a run. One that `is_cut_short`, as by a time limit, may be true of its machine alone."""
 
-    outcome: bytes
+    outcome: Hashable
     is_cut_short: bool = False
 
 
@@ -27,7 +27,8 @@ class Check(msgspec.Struct, frozen=True, kw_only=True):
     """A job whose `lead` has delivered. `order` has all other operators of its pool, awake or not.
 
     At least `copies` operators must agree, which is two or more, or else all of a smaller pool. The agreement of a
-    `distrusted` one counts only towards a majority.
+    `distrusted` one counts only towards a majority. So does everybody's until the order `is_drawn`. If the pool may be
+    thin, over a third take the place of a majority while nobody differs.
     """
 
     lead: str
@@ -35,6 +36,8 @@ class Check(msgspec.Struct, frozen=True, kw_only=True):
     claims: Mapping[str, Claim]
     copies: int = COPIES
     distrusted: frozenset[str] = frozenset()
+    is_drawn: bool = True
+    allows_thin_pool: bool = False
 
     @property
     def operators(self) -> int:
@@ -43,17 +46,12 @@ class Check(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def enough(self) -> int:
         """The number of agreeing operators that suffices wherever they are in the order."""
-        return max(self.operators // 2 + 1, min(self.copies, self.operators))
+        return count_enough(self.operators, self.copies, self.allows_thin_pool and not self.is_disputed)
 
     @property
     def is_disputed(self) -> bool:
         """Whether a finished run differs from the lead's claim. A run that was cut short is only silence."""
         return any(claim != self.claims[self.lead] and not claim.is_cut_short for claim in self.claims.values())
-
-    def with_claim(self, operator: str, claim: Claim) -> Check:
-        """Return the check with this claim, unless the operator has made one already or is not in the pool."""
-        is_new = operator in self.order and operator not in self.claims
-        return msgspec.structs.replace(self, claims={**self.claims, operator: claim}) if is_new else self
 
     def find_commonest(self) -> tuple[Claim, int]:
         """Return the claim of the most operators, and their number. Runs that were cut short outvote no result."""
@@ -65,10 +63,15 @@ class Check(msgspec.Struct, frozen=True, kw_only=True):
 
     def find_confirmers(self, agreeing: Collection[str]) -> list[str]:
         """Return those of the `agreeing` operators that would confirm the lead by their places, or none."""
-        if self.lead in self.distrusted or self.is_disputed:
+        if not self.is_drawn or self.lead in self.distrusted or self.is_disputed:
             return []
         trusted = set(agreeing) - self.distrusted
         return [one for one in self.order[: find_prefix(self.order, trusted, self.copies - 1)] if one in trusted]
+
+    def could_stand(self, further: Collection[str]) -> bool:
+        """Return whether a claim could stand if the `further` operators, which have made none, agreed with it."""
+        hoped = self.list_agreeing(self.claims[self.lead]).union(further)
+        return self.find_commonest()[1] + len(further) >= self.enough or bool(self.find_confirmers(hoped))
 
 
 class Verdict(NamedTuple):
@@ -78,6 +81,11 @@ class Verdict(NamedTuple):
     way: Literal["order", "majority", "scattered"]
     claim: Claim | None = None
     operators: frozenset[str] = frozenset()
+
+
+def count_enough(operators: int, copies: int, is_thin: bool = False) -> int:
+    """Return how many agreeing operators of a pool need no order."""
+    return max(operators // (3 if is_thin else 2) + 1, min(copies, operators))
 
 
 def find_prefix(order: Sequence[str], agreeing: Collection[str], margin: int) -> int:
@@ -96,10 +104,6 @@ def judge(check: Check) -> Verdict | None:
     if count >= check.enough:
         return Verdict("majority", commonest, frozenset(check.list_agreeing(commonest)))
     first = check.claims[check.lead]
-    agreeing = check.list_agreeing(first)
-    if confirmers := check.find_confirmers(agreeing):
+    if confirmers := check.find_confirmers(check.list_agreeing(first)):
         return Verdict("order", first, frozenset({check.lead, *confirmers}))
-    silent = set(check.order).difference(check.claims)
-    if count + len(silent) < check.enough and not check.find_confirmers(agreeing | silent):
-        return Verdict("scattered")
-    return None
+    return None if check.could_stand(set(check.order).difference(check.claims)) else Verdict("scattered")

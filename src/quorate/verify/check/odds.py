@@ -13,7 +13,7 @@ A lost gamble is undecided until it ends, and then its lead is distrusted in all
 result that rests on a colluder after its loss is released, and each wrong result is a won gamble of a free colluder.
 With u of c colluders free, a gamble is won with a chance of at most w(u), and lost with one of at least 1 - w(c),
 whatever happened before. So the mean number of wins before the next loss is at most w(u) / (1 - w(c)).
-`bound_win` computes w.
+`bound_win_ppb` computes w.
 
 A lost gamble that the user cancels before anybody has contradicted it is the exception, because its lead stays free.
 Each adds at most w(c) / (1 - w(c)) to the mean.
@@ -26,7 +26,11 @@ from functools import cache
 from math import inf, prod
 from typing import NamedTuple
 
-from quorate.verify.check.counting import COPIES
+from quorate.verify.check.counting import COPIES, count_enough
+
+CERTAIN_PPB = 10**9
+COLLUDERS_PER_MILLE = 200
+"""The share of colluders for which a receipt states its odds."""
 
 
 class Odds(NamedTuple):
@@ -37,29 +41,34 @@ class Odds(NamedTuple):
     of_one_job: float
 
 
-def compute_odds(weights: Iterable[int], colluders: int, copies: int = COPIES) -> Odds:
+def compute_odds(weights: Iterable[int], colluders: int, copies: int = COPIES, is_thin: bool = False) -> Odds:
     """Return the odds in a pool whose operators have these weights, whichever of them the `colluders` are."""
     ranked = tuple(sorted(weights, reverse=True))
-    if 2 * colluders >= len(ranked):
+    if 2 * colluders >= len(ranked) or colluders >= count_enough(len(ranked), copies, is_thin):
         return Odds(inf, 1.0, 1.0)
-    wins = [bound_win(ranked, free, copies) for free in range(1, colluders + 1)]
+    wins = [bound_win_ppb(ranked, free, copies) / CERTAIN_PPB for free in range(1, colluders + 1)]
     loss = 1 - max(wins, default=0.0)
     return Odds(sum(wins) / loss, 1 - prod(loss / (win + loss) for win in wins), 1 - loss)
 
 
-def bound_win(ranked: tuple[int, ...], free: int, copies: int) -> float:
+def count_colluders(operators: int, per_mille: int = COLLUDERS_PER_MILLE) -> int:
+    return min(operators, -(-operators * per_mille // 1000))
+
+
+def bound_win_ppb(ranked: tuple[int, ...], free: int, copies: int) -> int:
     """Return the highest chance that one of `free` colluders leads, and the order lets the rest confirm it.
 
     `ranked` has the weights, the highest first. The exact chance depends on who has been drawn. So this assumes at each
-    place that the remaining accomplices are the heaviest operators, and the remaining others the lightest.
+    place that the remaining accomplices are the heaviest operators, and the remaining others the lightest. Each step
+    rounds up to whole parts per 10^9, so that all verifiers of receipts get the same number.
     """
 
     @cache
-    def win(accomplices: int, others: int, margin: int) -> float:
+    def win(accomplices: int, others: int, margin: int) -> int:
         if margin == 0 or accomplices < margin:
-            return float(margin == 0)
+            return CERTAIN_PPB * (margin == 0)
         own, other = sum(ranked[:accomplices]), sum(ranked[len(ranked) - others :])
-        after_other = win(accomplices, others - 1, margin + 1) if others else 0.0
-        return (own * win(accomplices - 1, others, margin - 1) + other * after_other) / (own + other)
+        after_other = win(accomplices, others - 1, margin + 1) if others else 0
+        return -(-(own * win(accomplices - 1, others, margin - 1) + other * after_other) // (own + other))
 
     return win(free - 1, len(ranked) - free, copies - 1)

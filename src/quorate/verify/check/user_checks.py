@@ -33,17 +33,11 @@ class UserChecks(msgspec.Struct, frozen=True):
         return frozenset(operator for operator, end in self.distrusted_until.items() if end > self.begun)
 
 
-def begin(state: UserChecks, job: bytes, check: Check) -> UserChecks:
-    """Add a check, unless the job has one. Its order must come from a beacon that follows the lead's commitment."""
-    if job in state.open:
-        return state
-    return replace(state, open={**state.open, job: replace(check, distrusted=state.distrusted)}, begun=state.begun + 1)
-
-
-def add_claim(state: UserChecks, job: bytes, operator: str, claim: Claim) -> UserChecks:
-    """Add a claim, unless the check has ended."""
-    check = state.open.get(job)
-    return replace(state, open={**state.open, job: check.with_claim(operator, claim)}) if check else state
+def record(state: UserChecks, job: bytes, check: Check) -> UserChecks:
+    """Begin a check, or bring an open one up to date. It must begin before its order is drawn."""
+    before = state.open.get(job)
+    check = replace(check, distrusted=check.distrusted | (before.distrusted if before else state.distrusted))
+    return replace(state, open={**state.open, job: check}, begun=state.begun + (before is None))
 
 
 def release(state: UserChecks) -> tuple[UserChecks, dict[bytes, Verdict]]:

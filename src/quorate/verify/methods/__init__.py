@@ -16,6 +16,7 @@ from quorate.errors import ContradictoryOptions, Fix, InvalidField, Options
 from quorate.model.demands import ONE_IN_MAX, Proof, ProofMethod
 from quorate.model.units import COHORT_MAX
 from quorate.verify.method import Method, ProofOption
+from quorate.verify.methods.confirm import COPIES_MIN
 
 METHODS: Mapping[ProofMethod, type[Method]] = {
     name: import_module(f"{__name__}.{name}").METHOD for name in get_args(ProofMethod)
@@ -66,6 +67,11 @@ def choose_proof(
     one_in = METHODS[name].one_in if one_in is None else one_in
     _require_between("replication", replicas, COHORT_MAX)
     require_options(name, {"replication": replicas != usual})
+    if name == "confirm" and replicas < COPIES_MIN:
+        fix = Fix("raise ", Options("replication"), ", or choose ", Options(proof="trust"))
+        raise InvalidField(
+            "nobody would confirm a single run", field="replication", limit=f"at least {COPIES_MIN}", fix=fix
+        )
     _require_between("threshold", threshold or 1, replicas)
     _require_between("one_in", one_in, ONE_IN_MAX)
     return Proof(method=name, replicas=replicas, threshold=threshold, one_in=one_in)

@@ -28,6 +28,7 @@ from quorate.ledger.obligations import list_obligations
 from quorate.ledger.penalties.sureties import free_stake_micro
 from quorate.ledger.reputation import get_score
 from quorate.ledger.rule import AuthenticatedTx, ProofCheck
+from quorate.ledger.sleepers import is_asleep
 from quorate.ledger.state import NEVER_MS, State
 from quorate.ledger.status_codes import Status
 from quorate.ledger.storage.archive import Final, encode_rows, evict_rows
@@ -36,7 +37,7 @@ from quorate.ledger.storage.snapshot import pack_snapshot, sign_head
 from quorate.ledger.transactions import TRANSACTIONS, read_transaction
 from quorate.messaging.envelopes import Message
 from quorate.messaging.registry import event_type
-from quorate.model.agreement import EscrowOpened
+from quorate.model.agreement import NO_OFFER, EscrowOpened
 from quorate.model.dispute import Refuted
 from quorate.model.history.ledger_events import Registered, WindowsOpened
 from quorate.model.networks.node_departure import AskObligations
@@ -278,7 +279,12 @@ class LedgerReplica(Role, ABC):
             for offer in account.offers
             if self.state.offers[offer].expires_ms > now
         ]
-        return Standing(network=self.node.network, height=self.state.height, entries=tuple(entries[:4096]))
+        sleepers = tuple(
+            StandingEntry(provider, account.operator, account.neighbourhood, NO_OFFER, get_score(self.state, provider))
+            for provider in sorted(set(providers))
+            if is_asleep(self.state, provider, now) and (account := self.state.accounts[provider])
+        )
+        return Standing(self.node.network, self.state.height, tuple(entries[:4096]), sleepers)
 
     # Blocks --------
 

@@ -120,7 +120,7 @@ def _check_job(state: LeaseState, offer: Offer, now_ms: Millis) -> str:
         return "another engine version"
     if pays_split_vote(job.core, [offer]) and not terms.pays_split_vote:
         return "the agreement does not pay for a split vote"
-    if job.core.expires_ms + CLOCK_SKEW_MS_MAX < now_ms:
+    if job.core.expires_ms + CLOCK_SKEW_MS_MAX < now_ms and not terms.proof.is_check:  # a check may ask days later
         return "job expired"
     if terms.settle_by_ms + CLOCK_SKEW_MS_MAX < now_ms:
         return "agreement expired"  # the ledger bounds this date, but not the job's expiry

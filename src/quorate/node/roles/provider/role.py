@@ -25,6 +25,7 @@ from quorate.messaging.envelopes import Message
 from quorate.messaging.fair_share_cache import FairShareCache
 from quorate.messaging.registry import VALUES, event_type
 from quorate.model.assignment import Assignment, Brief, CancelOrder
+from quorate.model.checks import AskClaim
 from quorate.model.claim import INLINE_BYTES_MAX, Commit, Delivery, DeliveryAck, Opening, RoundAbort, RoundClose
 from quorate.model.effects import Bill, Check, Effect, Fetch, Post, Prove, Run, Send, Stop
 from quorate.model.enclave import EnclaveChallenge
@@ -284,6 +285,7 @@ class Provider(Role):
             CancelOrder: self._on_cancel,
             RoundClose: self._on_round_close,
             RoundAbort: self._on_message,
+            AskClaim: self._on_message,
             Opening: self._on_message,
             DeliveryAck: self._on_message,
         }

@@ -43,7 +43,9 @@ class StaleLeases:
         quiet = [
             key
             for key, state in self._live.items()
-            if abs(now - state.since_ms) >= QUIET_MS and not state.forced and not state.terms.channel
+            if abs(now - state.since_ms) >= QUIET_MS
+            and (not state.forced or state.terms.proof.is_check)
+            and not state.terms.channel
         ]
         for key in sorted(quiet, key=lambda key: (key <= self._last, key))[:ASKED_MAX]:
             self._post(key, Post(Expire(self._node.network, self._live[key].agreement_id)), turn)

@@ -27,7 +27,7 @@ from quorate.files.keys import read_secret, write_secrets
 from quorate.home.keys import KEY_RECORDS, name_key_record
 from quorate.jobs.events import Restarted
 from quorate.jobs.requester.endings import ABANDONED
-from quorate.jobs.requester.receipt import list_drawn_members
+from quorate.jobs.requester.receipt import list_shown_members
 from quorate.jobs.requester.state import Arrival, JobEvent, JobState, find_slot, replace
 from quorate.jobs.requester.statements import collect_reveals
 from quorate.ledger.escrows.result_parts import is_large
@@ -496,7 +496,7 @@ def narrow_roster(state: JobState) -> JobState:
     """Return the state with only the drawn providers in its roster of candidates, as its receipt needs no others."""
     if state.roster is None:
         return state
-    drawn = list_drawn_members(state)
+    drawn = list_shown_members(state)
     entries = tuple(entry for entry in state.roster.entries if entry.provider in drawn)
     return replace(state, roster=msgspec.structs.replace(state.roster, entries=entries))
 
@@ -510,7 +510,13 @@ def list_early_holders(state: JobState) -> tuple[NodeId, ...]:
     if state.stage != "delivering" or state.settlement or state.current.tally is None:
         return ()
     terms = state.terms
-    if terms.channel or terms.is_joint or method_of(terms.proof).is_proved or state.value.core.effective_call:
+    if (
+        terms.channel
+        or terms.is_joint
+        or state.check
+        or method_of(terms.proof).is_proved
+        or state.value.core.effective_call
+    ):
         return ()
     agreed = state.current.tally.agreed
     reveals = collect_reveals(state.current).values()

@@ -11,7 +11,7 @@ import msgspec
 from msgspec.structs import replace
 
 from quorate.access.caller import Caller
-from quorate.cohort.selection import wrapped_members
+from quorate.cohort.selection import list_members
 from quorate.crypto.digests import blob_digest, body_digest, value_digest
 from quorate.errors import ClockSkew, IdempotencyConflict, InvalidField, NoNetwork, UnknownJob
 from quorate.execute.kinds import blobs_of
@@ -294,7 +294,7 @@ class JobHandler:
                 )
             if state.stage == "wraps":
                 terms = state.terms
-                expected = wrapped_members(state.order, method_of(terms.proof).places, terms.rounds, terms.reserves)
+                expected = list_members(state.order, terms)
                 if {wrap.member for wrap in entry.wraps} != set(expected):
                     raise InvalidField(
                         "the wrapped keys do not match the providers that were drawn for the job: the client must "

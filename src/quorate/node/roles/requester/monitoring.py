@@ -9,7 +9,7 @@ from collections.abc import AsyncGenerator, Iterator
 
 import msgspec
 
-from quorate.cohort.selection import wrapped_members
+from quorate.cohort.selection import list_members
 from quorate.crypto.digests import digest
 from quorate.errors import InvalidField, NoNetwork
 from quorate.jobs.explain import explain
@@ -162,8 +162,10 @@ class MonitoringHandler:
                 paid_micro=sum(paid.amount_micro for paid in earned if paid.account == slot.member),
             )
         asked = {slot.member for _, slot in slots}
-        drawn = wrapped_members(state.order, method_of(terms.proof).places, terms.rounds, terms.reserves)
-        yield from (self._build_place_view(entries[member]) for member in drawn if member not in asked)
+        drawn = list_members(state.order, terms)
+        yield from (
+            self._build_place_view(entries[member]) for member in drawn if member not in asked and not state.check
+        )
 
     def _build_place_view(self, entry: RosterEntry) -> PlaceView:
         member, offer = self._node.members.get(entry.provider), None

@@ -50,7 +50,7 @@ def _needs(state: JobState) -> Needs:
 
 
 def _receipt_needs(market: MarketState, state: JobState) -> Needs:
-    offers = [Digest(entry.offer) for entry in state.roster.entries] if state.roster else []
+    offers = [Digest(entry.offer) for entry in state.roster.entries if entry.can_be_asked] if state.roster else []
     statements = quoted_by(state)
     for offer in offers:
         with contextlib.suppress(NoNetwork):  # the ledger picks the offers of a contract call, so one may be missing

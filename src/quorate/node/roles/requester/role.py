@@ -22,10 +22,12 @@ from quorate.jobs.events import Abandoned, Received, Restarted, Settled, Transac
 from quorate.jobs.requester import lifecycle
 from quorate.jobs.requester.rounds import postpone_deadlines
 from quorate.jobs.requester.state import (
+    Extended,
     JobEvent,
     JobState,
     JobStep,
     Opened,
+    OrderDrawn,
     Returned,
     Stage,
     Stored,
@@ -38,9 +40,23 @@ from quorate.messaging.envelopes import Message
 from quorate.messaging.registry import VALUES, event_type
 from quorate.model.agreement import EscrowOpened
 from quorate.model.assignment import Ack, Brief, CancelAck, CancelOrder, Started
+from quorate.model.checks import ConfirmersDrawn, ExtendEscrow
 from quorate.model.claim import Commit, Delivery, ForwardOpening, Opening
 from quorate.model.dispute import Refuted
-from quorate.model.effects import Bill, Cover, Effect, Fetch, FindOffers, Keep, Post, Run, Send, Stop, VerifyProof
+from quorate.model.effects import (
+    Bill,
+    Cover,
+    Effect,
+    Fetch,
+    FindOffers,
+    Keep,
+    Post,
+    Review,
+    Run,
+    Send,
+    Stop,
+    VerifyProof,
+)
 from quorate.model.enclave import MemberEvidence
 from quorate.model.market.preemption import Stopping
 from quorate.model.market.slot_queue import QueueNews
@@ -71,6 +87,7 @@ from quorate.node.roles.requester.buying.provider_queues import ProviderQueues
 from quorate.node.roles.requester.buying.provider_search import Finder
 from quorate.node.roles.requester.buying.reservations import ReservationHandler, sellers
 from quorate.node.roles.requester.buying.spot_checks import SpotMarks
+from quorate.node.roles.requester.checks import Checks
 from quorate.node.roles.requester.credit_shortfalls import Shortfalls
 from quorate.node.roles.requester.enclave_challenges import EvidenceHandler
 from quorate.node.roles.requester.inline_blobs import InlineBlobs
@@ -155,6 +172,7 @@ class Requester(Role):
         self.large_results = LargeResults(node, lambda: self.copies.is_enabled)
         self._own_delays = OwnDelays(node)
         self.jobs = Machines(node, self.machine(), self._carry_out, self._changed)
+        self.checks = Checks(node, self.jobs)
         self.copies: JobCopies = JobCopies(node, self.jobs, self.large_results, home)
         self.lost = LostJobs(node, self.jobs.knows, lambda signer: self.copies.name_tenant(signer))
         self._shortfalls = Shortfalls(node, self.jobs.live, self.jobs.step)
@@ -337,6 +355,7 @@ class Requester(Role):
                 turn.after.append(partial(self.contracts.keep_state, state))
         elif state.agreement:
             turn.put(self.by_agreement, state.agreement_id, state.job_id)
+        self.checks.note_state(state, turn)
         self.blob_access.changed(state, turn)
         self._own_delays.note_state(state, turn)
         self.copies.note_state(state, turn)
@@ -368,6 +387,8 @@ class Requester(Role):
                 self.node.transactions.post(self, key, effect, turn)
             elif isinstance(effect, FindOffers):
                 self._match(job_id, turn)
+            elif isinstance(effect, Review):
+                self.checks.review(self.jobs.live[key], turn)
             elif isinstance(effect, Cover | Bill):
                 self.paying.carry_out(self.jobs.live[key], effect, turn)
             elif isinstance(effect, Run | Stop):
@@ -483,6 +504,8 @@ class Requester(Role):
     def on_ledger_response(self, key: bytes, transaction: Value, answer: Answer, turn: Turn) -> None:
         if answer.status == "balance_too_low" and isinstance(transaction, OpenEscrow):
             self._shortfalls.refused(key, transaction, answer)
+        elif answer.status == "ok" and isinstance(transaction, ExtendEscrow):
+            self.jobs.step(key, Extended(transaction.places), turn)
         elif answer.status not in ("ok", "already_settled", "already_open"):
             self.contracts.note_prices(answer)
             self.asks.refused(JobId(key), answer, turn)
@@ -494,6 +517,10 @@ class Requester(Role):
         kind = event_type(event)
         if kind is EscrowOpened:
             self._escrow_opened(decode(event, EscrowOpened), proven, turn)
+        elif kind is ConfirmersDrawn:
+            if job_id := self.by_agreement.get(decode(event, ConfirmersDrawn).agreement):
+                self.node.evidence.keep(proven.checkpoints)
+                self.jobs.step(job_id, OrderDrawn(proven), turn)
         elif kind is Refuted:
             self.juries.refuted(event, turn)
         elif kind is Settlement:

@@ -17,9 +17,9 @@ from quorate.crypto.digests import body_digest, value_digest
 from quorate.errors import JobError, NotFinished, QuorateError, ResultGone
 from quorate.jobs.explain import list_outvoted_operators, list_setbacks
 from quorate.jobs.requester import local_jobs
-from quorate.jobs.requester.absences import count_missing_members, has_split_vote
+from quorate.jobs.requester.absences import has_split_vote, is_waiting_for_absent
 from quorate.jobs.requester.endings import ABANDONED
-from quorate.jobs.requester.receipt import KeptKeys, list_drawn_members
+from quorate.jobs.requester.receipt import KeptKeys, list_drawn_members, list_shown_members
 from quorate.jobs.requester.receipt import build_receipt as concluded
 from quorate.jobs.requester.state import JobState, Slot
 from quorate.jobs.requester.statements import list_own_statements
@@ -32,7 +32,7 @@ from quorate.model.runs.trap import NO_MATCH, RunStatus
 from quorate.model.signing.identity import KeyBundle
 from quorate.model.signing.signed_statements import Proven, Signed
 from quorate.model.submission import Draw, Draws
-from quorate.model.units import Digest, MicroCredits, Millis
+from quorate.model.units import Digest, MicroCredits, Millis, NodeId
 from quorate.model.users.key_recovery import KeysProof
 from quorate.node.node import Node
 from quorate.node.roles.requester.buying.market_state import MarketState
@@ -42,10 +42,8 @@ from quorate.verify.methods import method_of
 NO_DRAWS = Draws(draws=(), handovers=(), rosters=(), offers=(), bundles=(), stamps=())
 
 
-def _list_drawn_offers(state: JobState) -> list[Digest]:
-    """Return the offers of the drawn providers. Clients and receipts need no other offers of the roster."""
-    drawn = list_drawn_members(state)
-    return [Digest(entry.offer) for entry in state.order if entry.provider in drawn]
+def _list_offers(state: JobState, members: Sequence[NodeId]) -> list[Digest]:
+    return [Digest(entry.offer) for entry in state.order if entry.provider in members]
 
 
 def draws(states: Sequence[JobState], node: Node, market: MarketState) -> Draws:
@@ -57,7 +55,7 @@ def draws(states: Sequence[JobState], node: Node, market: MarketState) -> Draws:
         assert state.roster is not None
         drawn.append(Draw(job=state.job_id, agreement=state.agreement_signed, escrow=state.escrow))
         rosters[state.terms.roster] = state.roster
-    named = dict.fromkeys(offer for state in states for offer in _list_drawn_offers(state))
+    named = dict.fromkeys(offer for state in states for offer in _list_offers(state, list_drawn_members(state)))
     offers = tuple(market.signed_offer(Digest(offer)) for offer in named)
     checkpoints = (signed for draw in drawn for signed in draw.escrow.checkpoints)
     evidence = (*(draw.agreement for draw in drawn), *checkpoints, *offers)
@@ -143,7 +141,7 @@ def receipt(
             fix="run the job again",
         )
     own = tuple(envelope_codec.sign(list_own_statements(state)))
-    offers = tuple(map(market.signed_offer, _list_drawn_offers(state)))
+    offers = tuple(map(market.signed_offer, _list_offers(state, list_shown_members(state))))
     quoted = (*quoted_by(state), *own, *offers)
     bundle, proof = keys
     others = {item.signer for item in (*quoted, *(proof.replaced.checkpoints if proof else ()))} - {state.job.signer}
@@ -197,7 +195,7 @@ def receipt_here(state: JobState, node: Node) -> Receipt:
 def quoted_by(state: JobState) -> list[Signed]:
     """Return the signed statements of the state that the job's receipt includes."""
     found = [signed for signed in (state.job, state.agreement_signed) if signed]
-    for proven in filter(None, (state.escrow, state.settlement)):
+    for proven in filter(None, (state.escrow, state.settlement, state.check.drawn if state.check else None)):
         found.extend(proven.checkpoints)
     for past in state.rounds:
         for slot in past.slots:
@@ -234,7 +232,7 @@ def view_of(state: JobState, now_ms: Millis, *, notes: bool = True, wait: Wait |
         round=len(state.rounds),
         rounds_max=terms.rounds if terms else 0,
         replied=replied_in(state),
-        replicas=state.current.width if state.rounds else job.core.proof.replicas,
+        replicas=max(state.current.width, len(state.current.live)) if state.rounds else job.core.proof.replicas,
         elements=job.core.elements,
         elapsed_ms=max(0, (state.ended_ms if ended else now_ms) - state.submitted_ms),
         submitted_ms=state.submitted_ms,
@@ -278,6 +276,7 @@ def view_of(state: JobState, now_ms: Millis, *, notes: bool = True, wait: Wait |
         wait=wait,
         votes_on_files=job.core.votes_on_files,
         is_checkpoint=state.is_checkpoint,
+        awaited=state.check.awaited if state.check and state.stage == "round" else (),
     )
 
 
@@ -306,7 +305,9 @@ def doing(state: JobState) -> str:
         return state.state.replace("_", " ")
     if state.stage == "wraps":
         return "waiting for the input key" if state.wraps_keys and not state.wraps else "assigning"
-    if state.stage == "round" and any(slot.away_ms for slot in state.current.live) and count_missing_members(state):
+    if state.stage == "round" and state.check and state.check.lacks_credits:
+        return "waiting for free credits to pay a further run"
+    if state.stage == "round" and is_waiting_for_absent(state):
         return "waiting for providers to return"
     if state.stage == "round":
         return "executing" if any(slot.started_ms or slot.commit for slot in state.current.live) else "distributing"

@@ -15,13 +15,14 @@ from quorate.jobs.preemption import reprice_listings
 from quorate.jobs.quote import build_quote
 from quorate.jobs.requester.state import JobState, Matched, Unmatched
 from quorate.market.asks.award import estimate_terms
+from quorate.market.check_pool import Absentee
 from quorate.market.load_balancing import expected_members, spread
 from quorate.market.local_reputation import STRANGER
 from quorate.market.matching import Match, MatchRequest, Scores, match, seats_free
 from quorate.market.offer_book import Book, Listing
 from quorate.market.offer_search import Wanted
 from quorate.market.slot_waits import may_prefer_idle_providers
-from quorate.model.agreement import Agreement
+from quorate.model.agreement import NO_OFFER, Agreement
 from quorate.model.job import Job, JobCore
 from quorate.model.market.discovery import WANTED
 from quorate.model.network import Genesis, check_caps
@@ -32,7 +33,7 @@ from quorate.model.serialization.codec import decode
 from quorate.model.signing.identity import POST_QUANTUM, KeyBundle, Suite
 from quorate.model.signing.signed_statements import Signed
 from quorate.model.submission import QuoteRequest
-from quorate.model.transaction import AskStanding, Standing
+from quorate.model.transaction import AskStanding, Standing, StandingEntry
 from quorate.model.units import Digest, JobId, Millis, NodeId
 
 ASK_EVERY_MS = 1_000
@@ -99,6 +100,7 @@ class MarketState:
         self._reputation: dict[NodeId, int] = {}
         self._standing: dict[Digest, tuple[str, str]] = {}
         self._free_stakes: dict[NodeId, int] = {}
+        self._listed: tuple[StandingEntry, ...] = ()
         self._promised_by: dict[Digest, NodeId] = {}
         self._presumed: dict[Digest, tuple[str, str]] = {}
         self.answer_ms: dict[NodeId, int] = {}
@@ -179,11 +181,19 @@ class MarketState:
             self.height = response.height
             self.has_heard = True
             self._presumed = {}
+            if self._listed != (listed := (*response.entries, *response.sleepers)):
+                self._listed, self._scored_ms = listed, Millis(0)
             self._standing = {entry.offer: (entry.operator, entry.neighbourhood) for entry in response.entries}
             self._free_stakes = {entry.provider: entry.free_stake_micro for entry in response.entries}
             self._promised_by = {entry.offer: entry.provider for entry in response.entries}
             self._reputation = {entry.provider: entry.reputation for entry in response.entries}
         return True
+
+    def list_sleepers_offers(self) -> list[Digest]:
+        """Return the last offer that this node has of each sleeping provider."""
+        return [
+            one.digest for one in self.newest_of(entry.provider for entry in self._listed if entry.offer == NO_OFFER)
+        ]
 
     def about(self, provider: NodeId) -> tuple[Offer | None, int | None]:
         """Return a provider's newest offer, and its reputation if the ledger lists an offer from it."""
@@ -219,13 +229,14 @@ class MarketState:
         """Match a job, and return the event for its state machine. `panel` has a contract's providers' prices."""
         found = match(
             self._request(state.value, state.job_id, state.audit_seed, now_ms)._replace(panel=panel),
-            self._live(now_ms),
-            self._get_scores(jobs, now_ms),
+            *self._survey(state.value.core, jobs, now_ms),
         )
         removed = tuple(build_removal_note(removal, now_ms) for removal in found.removed)
         if isinstance(found, Match):
             found = self._spreader.spread(found, state, jobs, now_ms)
-            return Matched(found.agreement, None if state.value.core.call else found.roster, removed)
+            roster = None if state.value.core.call else found.roster
+            last_offers = tuple(one.signed for one in found.sleepers)
+            return Matched(found.agreement, roster, removed, answers=last_offers, highest=found.highest)
         return Unmatched(found.error, found.detail, removed)
 
     def market_for(
@@ -243,9 +254,11 @@ class MarketState:
         check_caps(job, self._genesis)
         require_compatible_options(job.core)
         asked = self._request(job, JobId(digest("quote", b"")), digest("quote", b"seed"), now_ms)._replace(panel=panel)
-        listings = reprice_listings(job.core, self._live(now_ms))
-        found = estimate_terms(asked, listings, self._get_scores(jobs, now_ms))
-        offers = {listing.offer.provider: listing.offer for listing in listings}
+        valid, scores = self._survey(job.core, jobs, now_ms)
+        listings = reprice_listings(job.core, valid)
+        found = estimate_terms(asked, listings, scores)
+        lasts = (one.last for one in scores.absentees.values() if one.last)
+        offers = {listing.offer.provider: listing.offer for listing in (*lasts, *listings)}
         return build_quote(asked, found, offers, request.colluders_per_mille, request.program)
 
     def terms_for(
@@ -257,7 +270,7 @@ class MarketState:
         request = self._request(job, JobId(digest("quote", b"")), digest("quote", b"seed"), now_ms)._replace(
             panel=panel
         )
-        found = match(request, self._live(now_ms), self._get_scores(jobs, now_ms))
+        found = match(request, *self._survey(job.core, jobs, now_ms))
         return found.agreement if isinstance(found, Match) else None
 
     def _request(self, job: Job, job_id: JobId, seed: Digest, now_ms: Millis) -> MatchRequest:
@@ -276,6 +289,26 @@ class MarketState:
         listed = self._book.live(now_ms, self._standing | self._presumed if self._presumed else self._standing)
         return tuple(one for one in listed if not self.is_withdrawing(one.offer.provider))
 
+    def _survey(self, core: JobCore, jobs: Iterable[JobState], now_ms: Millis) -> tuple[tuple[Listing, ...], Scores]:
+        """Return the valid offers and the scores for this job. A check also counts the absent providers."""
+        valid, scores = self._live(now_ms), self._get_scores(jobs, now_ms)
+        if not core.proof.is_check:
+            return valid, scores
+        known = {one.offer.provider for one in valid}
+        absentees = {
+            one.provider: Absentee(
+                one.provider,
+                one.operator,
+                one.neighbourhood,
+                one.reputation,
+                one.offer == NO_OFFER,
+                self._book.get(one.provider),
+            )
+            for one in self._listed
+            if one.provider not in known
+        }
+        return valid, scores._replace(absentees=absentees)
+
     def _get_scores(self, jobs: Iterable[JobState], now_ms: Millis) -> Scores:
         """Return the providers' scores. They are cached briefly, so that jobs that arrive together share a roster."""
         is_new = self._cached_scores.reputation.keys() != self._reputation.keys()
@@ -293,7 +326,11 @@ class MarketState:
         """Return the providers' signature suites. They are not needed if the network allows only post-quantum ones."""
         if POST_QUANTUM.issuperset(self._genesis.suites):
             return {}
-        return {provider: self._keys[provider].suite for provider in self._reputation if provider in self._keys}
+        return {
+            key: self._keys[key].suite
+            for key in (*self._reputation, *(one.provider for one in self._listed))
+            if key in self._keys
+        }
 
     def _loads(self, jobs: Iterable[JobState]) -> dict[NodeId, int]:
         """Return each provider's load in thousandths, from its uncommitted assignments per offered slot."""

@@ -188,7 +188,10 @@ class Offers:
 
     def keep_for_job(self, roster: Roster | None) -> None:
         """Keep the offers of a job's candidates (its roster) for the receipt, also those that arrive later."""
-        for key in (entry.offer for entry in roster.entries) if roster else ():
+        self._keep_long(entry.offer for entry in (roster.entries if roster else ()))
+
+    def _keep_long(self, keys: Iterable[Digest]) -> None:
+        for key in keys:
             if key not in self._named:
                 self._named[key] = None
                 if signed := self.kept(key):
@@ -214,6 +217,7 @@ class Offers:
     def standing(self, message: Message, turn: Turn) -> None:
         if self._market.standing(message.sender, message.body):
             self._unanswered_ms = None
+        self._keep_long(self._market.list_sleepers_offers())
         now = self._node.now()
         for key, waiting in list(self._unposted.items()):
             if self._market.stands(key):

@@ -14,7 +14,7 @@ from typing import NamedTuple
 from cachetools import LRUCache
 from msgspec.structs import replace
 
-from quorate.jobs.requester.absences import count_missing_members
+from quorate.jobs.requester.absences import is_waiting_for_absent
 from quorate.jobs.requester.state import JobState, Slot
 from quorate.jobs.requester.timeouts import phase_deadline
 from quorate.market.slot_forecast import FREE, estimate_for_draw, select_estimate
@@ -132,14 +132,19 @@ class ProviderQueues:
         )
         queued = [report for report in reports if report and report.wait_ms != 0]
         present = sum(not slot.away_ms for slot in state.current.live)
-        lacks_members = present < len(state.current.live) and count_missing_members(state) > 0
+        lacks_members = is_waiting_for_absent(state)
         if not queued and not lacks_members:
             return None
         limit_ms = max(0, phase_deadline(state) - self._node.now())
-        wait = Wait(cause="", busy=len(queued), providers=state.current.width, limit_ms=limit_ms)
+        wait = Wait(
+            cause="",
+            busy=len(queued),
+            providers=len(state.current.live) if state.check else state.current.width,
+            limit_ms=limit_ms,
+        )
         if lacks_members:
             return replace(wait, cause="offline")
-        needed = min(present, method_of(state.terms.proof).needed(state.current.width))
+        needed = present if state.check else min(present, method_of(state.terms.proof).needed(state.current.width))
         return _add_estimate(wait, select_estimate([FREE] * (present - len(queued)) + queued, needed))
 
     # Quotes

@@ -1,0 +1,117 @@
+"""Decides which providers a check would ask now, and for which it still waits.
+
+The odds hold whoever is asked or passed over. So these rules only trade time against further runs and readers.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from quorate.jobs.requester.check_budget import estimate_cost_micro
+from quorate.jobs.requester.check_state import list_pending, read_terms
+from quorate.jobs.requester.state import JobState, Reviewed, Slot
+from quorate.jobs.requester.timeouts import OPEN_MS
+from quorate.market.slot_waits import TRANSFER_MS
+from quorate.model.agreement import RosterEntry
+from quorate.model.units import Millis, NodeId
+from quorate.verify.check.asking import Pace, choose_operators
+from quorate.verify.check.counting import Check
+
+LEAD_CHOICES = 4
+"""The lead is one of the first operators of the escrow's draw, so that an eager one does not read every input."""
+LATE_MS_MIN = 10_000
+LATE_FACTOR = 3
+"""A member is passed over once it has taken this many times as long as the slowest one that has finished."""
+PATIENCE_FACTOR = 10
+"""For this many times as long as a run, a job of a batch waits for sleepers, and any job for an earlier check."""
+
+
+class Outlook(NamedTuple):
+    """The operators that have made no claim, but still could. The `available` ones have a machine that can be asked
+    now. The `pending` ones have been asked, and the `expected` ones among them are neither late nor away."""
+
+    available: dict[str, RosterEntry]
+    pending: set[str]
+    expected: set[str]
+    remaining: set[str]
+
+
+def survey(state: JobState, check: Check | None, event: Reviewed, now: Millis) -> Outlook:
+    slots = state.current.slots
+    waiting = list_pending(state)
+    pending = {state.operator_of(slot.member) for slot in waiting}
+    expected = {state.operator_of(slot.member) for slot in waiting if _is_expected(state, slot, event, now)}
+    asked = {slot.member for slot in slots}
+    spoken = {*(state.operator_of(slot.member) for slot in slots if slot.commit), *(check.claims if check else ())}
+    unasked = [
+        one for one in state.order if one.can_be_asked and one.provider not in asked and one.operator not in spoken
+    ]
+    available: dict[str, RosterEntry] = {}
+    for entry in unasked:
+        if entry.operator not in expected and not event.is_absent(entry.provider):
+            best = available.get(entry.operator, entry)
+            available[entry.operator] = min(best, entry, key=lambda one: _measure_load(one, event))
+    remaining = pending.union(entry.operator for entry in unasked).difference(check.claims if check else ())
+    return Outlook(available, pending, expected, remaining)
+
+
+def choose_members(
+    state: JobState, check: Check | None, outlook: Outlook, event: Reviewed, now: Millis
+) -> list[NodeId]:
+    """Return the providers that the check would ask now, if its escrow covered them."""
+    chosen = _choose_confirmers(state, check, outlook, event, now) if check else _choose_leads(state, outlook, event)
+    return [outlook.available[operator].provider for operator in chosen]
+
+
+def _choose_leads(state: JobState, outlook: Outlook, event: Reviewed) -> list[str]:
+    """In a pool so small that the required copies are enough in any order, all of them start at once."""
+    terms = read_terms(state)
+    wanted = terms.enough if terms.enough <= terms.copies else 1
+    trusted = [operator for operator in outlook.available if operator not in event.distrusted]
+    firsts = trusted[: max(LEAD_CHOICES, wanted)]
+    ranked = sorted(firsts, key=lambda operator: _measure_load(outlook.available[operator], event))
+    ranked += [operator for operator in outlook.available if operator not in firsts]
+    return ranked[: max(0, wanted - len(outlook.expected))]
+
+
+def _choose_confirmers(state: JobState, check: Check, outlook: Outlook, event: Reviewed, now: Millis) -> list[str]:
+    asleep = outlook.remaining - outlook.available.keys() - outlook.expected
+    pace = _select_pace(state, check, event, now)
+    chosen = choose_operators(check, outlook.available, outlook.expected, asleep, pace)
+    if estimate_cost_micro(state, len(outlook.expected) + len(chosen)) <= state.value.core.budget_micro:
+        return chosen
+    return choose_operators(check, outlook.available, outlook.expected, asleep, "patient")
+
+
+def _select_pace(state: JobState, check: Check, event: Reviewed, now: Millis) -> Pace:
+    first_ms = min(slot.opened_ms for slot in state.current.slots if slot.opening)
+    is_overdue = now > first_ms + max(LATE_MS_MIN, PATIENCE_FACTOR * _measure_longest_ms(state))
+    if check.find_confirmers(check.list_agreeing(check.claims[check.lead])):  # only an earlier check holds it back
+        return "urgent" if is_overdue else "patient"
+    return "patient" if event.is_feeding and not is_overdue else "prompt"
+
+
+def _is_expected(state: JobState, slot: Slot, event: Reviewed, now: Millis) -> bool:
+    if slot.away_ms:
+        return False
+    if slot.commit:
+        return now < slot.committed_ms + OPEN_MS
+    # One claim does not show how long the job takes, because a lie takes no time.
+    if sum(other.opening is not None for other in state.current.slots) > 1:
+        wait_ms = max(LATE_MS_MIN, LATE_FACTOR * _measure_longest_ms(state))
+    elif slot.started_ms or event.running.get(slot.member):
+        return True
+    else:
+        wait_ms = min(TRANSFER_MS, state.terms.timeouts.until_start_ms // 2)
+    # If everybody is slow, asking ever more of them would only add to the load.
+    passed = sum(other.asked_ms < slot.asked_ms and not other.away_ms for other in list_pending(state))
+    return now < slot.assigned_ms + wait_ms * (1 + passed)
+
+
+def _measure_longest_ms(state: JobState) -> int:
+    """Return the longest time from an assignment to its claim."""
+    return max(slot.committed_ms - slot.assigned_ms for slot in state.current.slots if slot.opening)
+
+
+def _measure_load(entry: RosterEntry, event: Reviewed) -> float:
+    return event.loads.get(entry.provider, 0) / entry.weight

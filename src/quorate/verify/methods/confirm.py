@@ -1,0 +1,54 @@
+"""Proof `confirm`: one operator delivers, and others confirm it in an order that is drawn only then.
+
+A threshold cannot express that, so `verify/check/` counts the claims, and `jobs/requester/checks.py` asks for them.
+"""
+
+from __future__ import annotations
+
+from quorate.errors import ContradictoryOptions, Fix, Options
+from quorate.model.job import JobCore
+from quorate.model.units import ROUNDS_MAX
+from quorate.verify.check.counting import COPIES
+from quorate.verify.method import Method
+
+COPIES_MIN = 2
+
+
+def find_obstacle(core: JobCore) -> str:
+    """Return which part of the job a check cannot serve, or ""."""
+    obstacles = (
+        (core.privacy, f"privacy {','.join(core.privacy)}"),
+        (core.buy, "another way to buy than at the listed prices"),
+        (core.demands.bond_micro, "a higher bond"),
+        (core.is_drawn_by_ledger, "providers that the ledger chooses"),
+    )
+    return next((what for is_given, what in obstacles if is_given), "")
+
+
+class Confirm(Method):
+    summary = "one operator delivers, and others that are drawn afterwards confirm it"
+    options = ("replication",)
+    replicas = COPIES
+
+    def unfit_for_contracts(self) -> str:
+        return "the caller's node would decide when a call is final"
+
+    def require_options(self, core: JobCore) -> None:
+        if what := find_obstacle(core):
+            fix = Fix("omit ", Options("proof"), ", or choose ", Options(proof="quorum"))
+            raise ContradictoryOptions(f"proof confirm cannot be used with {what}", field="proof", fix=fix)
+
+    def runs_in_a_row(self, rounds: int) -> int:
+        """Return the runs of the lead, of its confirmers and of a dispute, although the job has only one round."""
+        return ROUNDS_MAX
+
+    @property
+    def meaning(self) -> str:
+        return f"at least {self.least} equal claims, in an order that is drawn after the first, or of a majority"
+
+    @property
+    def further_readers(self) -> str:
+        return "If results differ or operators are away, further ones read the input. --operators limits who they are."
+
+
+METHOD = Confirm
