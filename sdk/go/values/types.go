@@ -326,6 +326,14 @@ type AskChannel struct {
 
 func (AskChannel) ValueNoun() string { return "ask_channel" }
 
+// The requester's node has a member's commitment, and asks for the opening and the result. Only that node gets them,
+// because a member that is asked later could copy them.
+type AskClaim struct {
+	Agreement Digest `json:"agreement"`
+}
+
+func (AskClaim) ValueNoun() string { return "ask_claim" }
+
 // A node asks for the head of a contract and for balances. `accounts` has the short ids that contracts use.
 type AskContract struct {
 	Network  Digest   `json:"network"`
@@ -1087,6 +1095,19 @@ type CondaPackage struct {
 	IsBioconda bool   `json:"is_bioconda"`
 }
 
+// Ledger event: `lead` has made this `commitment`. Nobody knew `beacon`, the seed of the order, before that.
+type ConfirmersDrawn struct {
+	Network    Digest `json:"network"`
+	Agreement  Digest `json:"agreement"`
+	Lead       Digest `json:"lead"`
+	Commitment Digest `json:"commitment"`
+	Beacon     Digest `json:"beacon"`
+	Height     int64  `json:"height"`
+	TimeMs     int64  `json:"time_ms"`
+}
+
+func (ConfirmersDrawn) ValueNoun() string { return "confirmers_drawn" }
+
 // The consent of the owner at position `owner` of a proposal, naming its three sealed shares. If tables are joined,
 // `rows` is a keyed digest of the sorted keys of its rows. Otherwise it is zero.
 type Consent struct {
@@ -1448,6 +1469,16 @@ type DrawChannel struct {
 
 func (DrawChannel) ValueNoun() string { return "draw_channel" }
 
+// The requester's node posts the first signed commitment of a job, to have the other operators put into a random
+// order. A job has only one such draw.
+type DrawConfirmers struct {
+	Network   Digest `json:"network"`
+	Agreement Digest `json:"agreement"`
+	Commit    Signed `json:"commit"`
+}
+
+func (DrawConfirmers) ValueNoun() string { return "draw_confirmers" }
+
 // Asks the ledger to draw a new *panel* for a contract: the providers that run its calls. `after_ms` is the time of
 // the panel that it replaces, or 0 for the first one.
 type DrawPanel struct {
@@ -1673,6 +1704,17 @@ type Expire struct {
 }
 
 func (Expire) ValueNoun() string { return "expire" }
+
+// The requester's node has the escrow cover `places` runs in all, within the job's budget. `asked_ms` distinguishes a
+// further attempt from a refused one.
+type ExtendEscrow struct {
+	Network   Digest `json:"network"`
+	Agreement Digest `json:"agreement"`
+	Places    int64  `json:"places"`
+	AskedMs   int64  `json:"asked_ms"`
+}
+
+func (ExtendEscrow) ValueNoun() string { return "extend_escrow" }
 
 // The modification time that a file or directory of the job has on the user's machine.
 type FileTime struct {
@@ -2911,7 +2953,8 @@ func (OpenChannel) ValueNoun() string { return "open_channel" }
 
 // Opens the escrow of an agreement. The requester's node signs the transaction, and thereby the agreement. `job` is
 // signed by the requester. `roster` may be omitted if the ledger already has it. `offers` are the roster's responses
-// to `ask`, a request for offers. They are included because they were never posted on the ledger.
+// to `ask`, a request for offers. They are included because they were never posted on the ledger. For a check, they
+// are the last offers of sleeping providers, which the ledger has dropped.
 type OpenEscrow struct {
 	Network   Digest    `json:"network"`
 	Job       Signed    `json:"job"`
@@ -3286,7 +3329,8 @@ type Program struct {
 func (Program) ValueNoun() string { return "program" }
 
 // The proof method. `replicas` is K, the number of members. `threshold` is T, how many of them must agree; in a job, 0
-// means the network's default fraction. A re-run or a spot check covers one job in `one_in`.
+// means the network's default fraction. A re-run or a spot check covers one job in `one_in`. Under `confirm`,
+// `replicas` is the least number of operators that must agree.
 type Proof struct {
 	Method    string `json:"method"`
 	Replicas  int64  `json:"replicas"`
@@ -3509,7 +3553,8 @@ func (ReadWithdrawn) ValueNoun() string { return "read_withdrawn" }
 // output of a contract call. Empty for other jobs, or if the node has no copy. settlement: The ledger's proof of the
 // payments. voucher: The signed payment that replaces `settlement` if a channel paid. replaced: If the requester
 // signed with newer keys, the ledger's proof that these keys belong to it. bundles: The public keys that are needed to
-// verify the signatures. stamps: The batch signatures that cover the signed parts.
+// verify the signatures. stamps: The batch signatures that cover the signed parts. confirmers: With the proof
+// `confirm`, the ledger's proof of the draw that followed the first commitment.
 type Receipt struct {
 	Simulated  []string         `json:"simulated"`
 	Trust      []string         `json:"trust"`
@@ -3532,6 +3577,7 @@ type Receipt struct {
 	Replaced   *Proven          `json:"replaced"`
 	Bundles    []KeyBundle      `json:"bundles"`
 	Stamps     []Stamp          `json:"stamps"`
+	Confirmers *Proven          `json:"confirmers"`
 }
 
 func (Receipt) ValueNoun() string { return "receipt" }
@@ -3799,7 +3845,8 @@ type Roster struct {
 func (Roster) ValueNoun() string { return "roster" }
 
 // One valid offer, with the operator and neighbourhood that the ledger records for its provider. `weight` is its
-// weight in the draw, which is computed from load, reputation and price (`market.matching`).
+// weight in the draw, which is computed from load, reputation and price (`market.matching`). In a check, an `offer` of
+// zeros marks a provider that counts in the pool, but cannot be asked.
 type RosterEntry struct {
 	Offer         Digest `json:"offer"`
 	Provider      Digest `json:"provider"`
@@ -4487,11 +4534,13 @@ type Stamp struct {
 
 func (Stamp) ValueNoun() string { return "stamp" }
 
-// The ledger's response to `AskStanding` at `height`, sorted by provider.
+// The ledger's response to `AskStanding` at `height`, sorted by provider. The `sleepers` have no valid offer, but had
+// one recently. Their `offer` is zeros.
 type Standing struct {
-	Network Digest          `json:"network"`
-	Height  int64           `json:"height"`
-	Entries []StandingEntry `json:"entries"`
+	Network  Digest          `json:"network"`
+	Height   int64           `json:"height"`
+	Entries  []StandingEntry `json:"entries"`
+	Sleepers []StandingEntry `json:"sleepers"`
 }
 
 func (Standing) ValueNoun() string { return "standing" }
@@ -5659,7 +5708,8 @@ type JobList struct {
 // unless a provider reports that it has no free slot, or too few are online. Providers report that from protocol 14
 // on. votes_on_files: Whether the vote covers only the exit code and the files that the requester has named. The log,
 // the printed output and all other files are then one provider's, and unchecked. is_checkpoint: Whether the job is a
-// segment of a chain that has asked for another. Its state is `failed`, as for any exit code but 0.
+// segment of a chain that has asked for another. Its state is `failed`, as for any exit code but 0. awaited: The
+// operators that are offline, if the job can have no result until some of them return.
 type JobView struct {
 	Job            string      `json:"job"`
 	State          string      `json:"state"`
@@ -5718,6 +5768,7 @@ type JobView struct {
 	Wait           *Wait       `json:"wait"`
 	VotesOnFiles   bool        `json:"votes_on_files"`
 	IsCheckpoint   bool        `json:"is_checkpoint"`
+	Awaited        []string    `json:"awaited"`
 }
 
 // Stake that is being withdrawn. It can be slashed until `due_ms`, and is free from then on.
@@ -6406,20 +6457,22 @@ type RewindOrder struct {
 
 // The odds of a wrong result or a stall, in parts per 10^9, if the highest-weighted `colluders` collude.
 type Risk struct {
-	Operators           int64  `json:"operators"`
-	Colluders           int64  `json:"colluders"`
-	ColludersPerMille   int64  `json:"colluders_per_mille"`
-	WrongPpb            int64  `json:"wrong_ppb"`
-	StallPpb            int64  `json:"stall_ppb"`
-	Sentence            string `json:"sentence"`
-	ByPrice             bool   `json:"by_price"`
-	UnderLoad           string `json:"under_load"`
-	WorstWrongPpb       *int64 `json:"worst_wrong_ppb"`
-	ThinOperators       int64  `json:"thin_operators"`
-	ThinWrongPpb        *int64 `json:"thin_wrong_ppb"`
-	BatchWrongPpb       *int64 `json:"batch_wrong_ppb"`
-	ThinBatchWrongPpb   *int64 `json:"thin_batch_wrong_ppb"`
-	IsThreeOfThreeSafer bool   `json:"is_three_of_three_safer"`
+	Operators           int64    `json:"operators"`
+	Colluders           int64    `json:"colluders"`
+	ColludersPerMille   int64    `json:"colluders_per_mille"`
+	WrongPpb            int64    `json:"wrong_ppb"`
+	StallPpb            int64    `json:"stall_ppb"`
+	Sentence            string   `json:"sentence"`
+	ByPrice             bool     `json:"by_price"`
+	UnderLoad           string   `json:"under_load"`
+	WorstWrongPpb       *int64   `json:"worst_wrong_ppb"`
+	ThinOperators       int64    `json:"thin_operators"`
+	ThinWrongPpb        *int64   `json:"thin_wrong_ppb"`
+	BatchWrongPpb       *int64   `json:"batch_wrong_ppb"`
+	ThinBatchWrongPpb   *int64   `json:"thin_batch_wrong_ppb"`
+	MeanWrongPpb        *int64   `json:"mean_wrong_ppb"`
+	Asleep              []string `json:"asleep"`
+	IsThreeOfThreeSafer bool     `json:"is_three_of_three_safer"`
 }
 
 // What `account`, a machine of `operator`, did according to the event at log position `place`. `job` may be empty.
@@ -6738,6 +6791,7 @@ var Nouns = map[string]func() Value{
 	"ask_case":            func() Value { return new(AskCase) },
 	"ask_change":          func() Value { return new(AskChange) },
 	"ask_channel":         func() Value { return new(AskChannel) },
+	"ask_claim":           func() Value { return new(AskClaim) },
 	"ask_contract":        func() Value { return new(AskContract) },
 	"ask_engine":          func() Value { return new(AskEngine) },
 	"ask_events":          func() Value { return new(AskEvents) },
@@ -6803,6 +6857,7 @@ var Nouns = map[string]func() Value{
 	"claim_body":          func() Value { return new(ClaimBody) },
 	"close_forced":        func() Value { return new(CloseForced) },
 	"commit":              func() Value { return new(Commit) },
+	"confirmers_drawn":    func() Value { return new(ConfirmersDrawn) },
 	"consent":             func() Value { return new(Consent) },
 	"contract":            func() Value { return new(Contract) },
 	"contract_head":       func() Value { return new(ContractHead) },
@@ -6826,6 +6881,7 @@ var Nouns = map[string]func() Value{
 	"draft_ran":           func() Value { return new(DraftRan) },
 	"draft_result":        func() Value { return new(DraftResult) },
 	"draw_channel":        func() Value { return new(DrawChannel) },
+	"draw_confirmers":     func() Value { return new(DrawConfirmers) },
 	"draw_panel":          func() Value { return new(DrawPanel) },
 	"draw_shares":         func() Value { return new(DrawShares) },
 	"draws":               func() Value { return new(Draws) },
@@ -6842,6 +6898,7 @@ var Nouns = map[string]func() Value{
 	"evm_signature_given": func() Value { return new(EvmSignatureGiven) },
 	"evm_task":            func() Value { return new(EvmTask) },
 	"expire":              func() Value { return new(Expire) },
+	"extend_escrow":       func() Value { return new(ExtendEscrow) },
 	"folder_listing":      func() Value { return new(FolderListing) },
 	"force_commit":        func() Value { return new(ForceCommit) },
 	"force_reveal":        func() Value { return new(ForceReveal) },

@@ -191,6 +191,7 @@ class Draft:
         is_placed: Whether the client has decided between your own node and the network.
         started_ms: The time at which the program's clock starts, in milliseconds since 1970. None means the time of
             submission.
+        spare_micro: What `Client.fit` adds to a default budget, so that a check can pay a majority in a dispute.
         hold: `named` if you set the budget. Otherwise `Client.fit` may lower the fuel until your free credits cover it,
             and then sets `shrunk`.
         needs_fit: Whether the client still has to call `Client.fit` before it submits the job. For internal use.
@@ -249,6 +250,7 @@ class Draft:
     is_placed: bool = False
     started_ms: Millis | None = None
     hold: Literal["named", "usual", "shrunk"] = "named"
+    spare_micro: int = 0
     request: RunRequest | None = field(default=None, repr=False, compare=False)
     needs_fit: bool = field(default=False, repr=False, compare=False)
     slot_wait: SlotWait | None = field(default=None, repr=False)
@@ -411,7 +413,10 @@ class Draft:
             not in ("module", "dependencies", "input", "protections", "name", "listed_name", "hold", *self.left_open)
             and name not in ("origin", "on_unsent", "request", "lanes", "vote", "needs_catalogue_build", "slot_wait")
         }
-        del rest["scratch_bytes"]  # it follows the offers, which may have changed by the next submission
+        del (
+            rest["scratch_bytes"],
+            rest["spare_micro"],
+        )  # they follow the offers, which may have changed by the next submission
         if not self.local_files:  # earlier releases have stored fingerprints without this field
             del rest["local_files"]
         if not self.copies:  # and without this one

@@ -206,7 +206,7 @@ def require_compatible_options(core: JobCore) -> None:
             field=field,
             fix="pass --privacy enclave",
         )
-    if THIN_POOL in core.demands.allow and not core.proof.is_check:
+    if THIN_POOL in core.demands.allow and not core.proof.is_check and method_of(core.proof).is_bought:
         raise ContradictoryOptions(
             f"{THIN_POOL} is a rule of the proof method confirm, but this job has {core.proof.method}",
             field="allow",

@@ -349,6 +349,15 @@ export interface AskChannel {
 }
 
 /**
+ * The requester's node has a member's commitment, and asks for the opening and the result. Only that node gets them,
+ * because a member that is asked later could copy them.
+ */
+export interface AskClaim {
+  readonly type: "ask_claim";
+  readonly agreement: Uint8Array;
+}
+
+/**
  * A node asks for the head of a contract and for balances. `accounts` has the short ids that contracts use.
  */
 export interface AskContract {
@@ -1197,6 +1206,20 @@ export interface CondaPackage {
 }
 
 /**
+ * Ledger event: `lead` has made this `commitment`. Nobody knew `beacon`, the seed of the order, before that.
+ */
+export interface ConfirmersDrawn {
+  readonly type: "confirmers_drawn";
+  readonly network: Uint8Array;
+  readonly agreement: Uint8Array;
+  readonly lead: Uint8Array;
+  readonly commitment: Uint8Array;
+  readonly beacon: Uint8Array;
+  readonly height: bigint;
+  readonly time_ms: bigint;
+}
+
+/**
  * The consent of the owner at position `owner` of a proposal, naming its three sealed shares. If tables are joined,
  * `rows` is a keyed digest of the sorted keys of its rows. Otherwise it is zero.
  */
@@ -1601,6 +1624,17 @@ export interface DrawChannel {
 }
 
 /**
+ * The requester's node posts the first signed commitment of a job, to have the other operators put into a random
+ * order. A job has only one such draw.
+ */
+export interface DrawConfirmers {
+  readonly type: "draw_confirmers";
+  readonly network: Uint8Array;
+  readonly agreement: Uint8Array;
+  readonly commit: Signed;
+}
+
+/**
  * Asks the ledger to draw a new *panel* for a contract: the providers that run its calls. `after_ms` is the time of
  * the panel that it replaces, or 0 for the first one.
  */
@@ -1854,6 +1888,18 @@ export interface Expire {
   readonly type: "expire";
   readonly network: Uint8Array;
   readonly agreement: Uint8Array;
+}
+
+/**
+ * The requester's node has the escrow cover `places` runs in all, within the job's budget. `asked_ms` distinguishes a
+ * further attempt from a refused one.
+ */
+export interface ExtendEscrow {
+  readonly type: "extend_escrow";
+  readonly network: Uint8Array;
+  readonly agreement: Uint8Array;
+  readonly places: number;
+  readonly asked_ms: bigint;
 }
 
 /**
@@ -3239,7 +3285,8 @@ export interface OpenChannel {
 /**
  * Opens the escrow of an agreement. The requester's node signs the transaction, and thereby the agreement. `job` is
  * signed by the requester. `roster` may be omitted if the ledger already has it. `offers` are the roster's responses
- * to `ask`, a request for offers. They are included because they were never posted on the ledger.
+ * to `ask`, a request for offers. They are included because they were never posted on the ledger. For a check, they
+ * are the last offers of sleeping providers, which the ledger has dropped.
  */
 export interface OpenEscrow {
   readonly type: "open_escrow";
@@ -3664,10 +3711,11 @@ export interface Program {
 
 /**
  * The proof method. `replicas` is K, the number of members. `threshold` is T, how many of them must agree; in a job, 0
- * means the network's default fraction. A re-run or a spot check covers one job in `one_in`.
+ * means the network's default fraction. A re-run or a spot check covers one job in `one_in`. Under `confirm`,
+ * `replicas` is the least number of operators that must agree.
  */
 export interface Proof {
-  readonly method: "attestation" | "own" | "quorum" | "rerun" | "spot" | "stark" | "trust";
+  readonly method: "attestation" | "confirm" | "own" | "quorum" | "rerun" | "spot" | "stark" | "trust";
   readonly replicas: number;
   readonly threshold: number;
   readonly one_in: number;
@@ -3913,7 +3961,8 @@ export interface ReadWithdrawn {
  * output of a contract call. Empty for other jobs, or if the node has no copy. settlement: The ledger's proof of the
  * payments. voucher: The signed payment that replaces `settlement` if a channel paid. replaced: If the requester
  * signed with newer keys, the ledger's proof that these keys belong to it. bundles: The public keys that are needed to
- * verify the signatures. stamps: The batch signatures that cover the signed parts.
+ * verify the signatures. stamps: The batch signatures that cover the signed parts. confirmers: With the proof
+ * `confirm`, the ledger's proof of the draw that followed the first commitment.
  */
 export interface Receipt {
   readonly type: "receipt";
@@ -3938,6 +3987,7 @@ export interface Receipt {
   readonly replaced: Proven | null;
   readonly bundles: ReadonlyArray<KeyBundle>;
   readonly stamps: ReadonlyArray<Stamp>;
+  readonly confirmers?: Proven | null;
 }
 
 /**
@@ -4231,7 +4281,8 @@ export interface Roster {
 
 /**
  * One valid offer, with the operator and neighbourhood that the ledger records for its provider. `weight` is its
- * weight in the draw, which is computed from load, reputation and price (`market.matching`).
+ * weight in the draw, which is computed from load, reputation and price (`market.matching`). In a check, an `offer` of
+ * zeros marks a provider that counts in the pool, but cannot be asked.
  */
 export interface RosterEntry {
   readonly offer: Uint8Array;
@@ -4991,13 +5042,15 @@ export interface Stamp {
 }
 
 /**
- * The ledger's response to `AskStanding` at `height`, sorted by provider.
+ * The ledger's response to `AskStanding` at `height`, sorted by provider. The `sleepers` have no valid offer, but had
+ * one recently. Their `offer` is zeros.
  */
 export interface Standing {
   readonly type: "standing";
   readonly network: Uint8Array;
   readonly height: bigint;
   readonly entries: ReadonlyArray<StandingEntry>;
+  readonly sleepers?: ReadonlyArray<StandingEntry>;
 }
 
 /**
@@ -6347,7 +6400,8 @@ export interface JobList {
  * unless a provider reports that it has no free slot, or too few are online. Providers report that from protocol 14
  * on. votes_on_files: Whether the vote covers only the exit code and the files that the requester has named. The log,
  * the printed output and all other files are then one provider's, and unchecked. is_checkpoint: Whether the job is a
- * segment of a chain that has asked for another. Its state is `failed`, as for any exit code but 0.
+ * segment of a chain that has asked for another. Its state is `failed`, as for any exit code but 0. awaited: The
+ * operators that are offline, if the job can have no result until some of them return.
  */
 export interface JobView {
   readonly job: string;
@@ -6407,6 +6461,7 @@ export interface JobView {
   readonly wait: Wait | null;
   readonly votes_on_files: boolean;
   readonly is_checkpoint: boolean;
+  readonly awaited: ReadonlyArray<string>;
 }
 
 /**
@@ -7228,6 +7283,8 @@ export interface Risk {
   readonly thin_wrong_ppb: number | null;
   readonly batch_wrong_ppb: number | null;
   readonly thin_batch_wrong_ppb: number | null;
+  readonly mean_wrong_ppb: bigint | null;
+  readonly asleep: ReadonlyArray<string>;
   readonly is_three_of_three_safer: boolean;
 }
 
@@ -7605,6 +7662,7 @@ export interface Nouns {
   ask_case: AskCase;
   ask_change: AskChange;
   ask_channel: AskChannel;
+  ask_claim: AskClaim;
   ask_contract: AskContract;
   ask_engine: AskEngine;
   ask_events: AskEvents;
@@ -7670,6 +7728,7 @@ export interface Nouns {
   claim_body: ClaimBody;
   close_forced: CloseForced;
   commit: Commit;
+  confirmers_drawn: ConfirmersDrawn;
   consent: Consent;
   contract: Contract;
   contract_head: ContractHead;
@@ -7693,6 +7752,7 @@ export interface Nouns {
   draft_ran: DraftRan;
   draft_result: DraftResult;
   draw_channel: DrawChannel;
+  draw_confirmers: DrawConfirmers;
   draw_panel: DrawPanel;
   draw_shares: DrawShares;
   draws: Draws;
@@ -7709,6 +7769,7 @@ export interface Nouns {
   evm_signature_given: EvmSignatureGiven;
   evm_task: EvmTask;
   expire: Expire;
+  extend_escrow: ExtendEscrow;
   folder_listing: FolderListing;
   force_commit: ForceCommit;
   force_reveal: ForceReveal;

@@ -40,8 +40,7 @@ from quorate.publishing.recipes import DEFAULTS, Purpose, make_recipe, name_limi
 from quorate.publishing.saved_command import SavedCommand
 from quorate.scripts.named_limits import require_amount, require_amounts, require_milliseconds
 from quorate.scripts.steps.job_step import is_step
-from quorate.verify.confirmation.state import CONFIRM
-from quorate.verify.methods import OWN, choose_proof, method_named
+from quorate.verify.methods import CHECK, OWN, VOTE, choose_proof, method_named
 
 STANDARD_INPUT = Path("-")
 
@@ -216,7 +215,7 @@ def request_of(options: JobOptions, words: Sequence[str], purpose: Purpose = "jo
         share_private_image=options.share_private_image,
         entrypoint=options.entrypoint,
         entrypoint_files=() if options.file else _named_by_command(options, request, ["", *arguments[:1]]),
-        repeatable=options.repeatable or (options.proof == CONFIRM and bool(options.container)),
+        repeatable=options.repeatable or (options.proof == CHECK and bool(options.container)),
         vote_on=options.vote_on,
         kept_folders=options.keep_dir,
         has_tree=purpose != "bundle" and options.checkpoint_exit_code is None,
@@ -254,7 +253,7 @@ def _describe_readers(options: JobOptions) -> str:
     count = options.replication or QUORUM.replicas
     providers = "the provider that runs it" if count == 1 else f"the {count} providers that run it"
     if not is_usual:
-        providers = CONFIRMING_READERS if options.proof == CONFIRM else "the providers that run it"
+        providers = CONFIRMING_READERS if options.proof == CHECK else "the providers that run it"
     words = tier.words.note.format(providers=providers)
     words = words.removeprefix("only ")
     return words[0].upper() + words[1:] + (", whose operator can read them" if tier.simulated else "")
@@ -334,29 +333,26 @@ def _set_proof(builder: Builder, options: JobOptions, has_model: bool = False) -
             limit="1 to the number of replicas",
             fix=fix,
         )
-    if options.proof == CONFIRM:
-        builder.proof(CONFIRM, threshold=options.threshold or 0, one_in=options.one_in)
-        if options.replication is not None:
-            builder.replication(options.replication)
-        return
     only_one = (options.replication, options.proof, options.one_in, options.threshold) == (1, None, None, None)
     if only_one and (options.container or has_model):
         builder.replication(1)  # the builder decides whether a second provider can check the result
         return
     replicas = None if options.replication == 1 else options.replication
-    if options.proof in (None, QUORUM.method) and options.replication is None and options.one_in is None:
+    if options.proof in (None, CHECK, VOTE) and options.replication is None and options.one_in is None:
         if options.threshold is None:
             if options.proof:
                 builder.proof(options.proof)
             return  # `Client.fit` chooses the replication later
         replicas = QUORUM.replicas
     try:
-        proof = choose_proof(options.proof, replicas, options.threshold or 0, options.one_in)
+        is_alone = options.replication == 1 and options.proof in (None, CHECK)
+        proof = choose_proof(options.proof, 1 if is_alone else replicas, options.threshold or 0, options.one_in)
     except UserError as error:
         error.field = error.field.replace("_", "-")
         raise
     builder.replication(options.replication or proof.replicas)
-    builder.proof(proof.method, threshold=proof.threshold, one_in=options.one_in)
+    if options.proof or not proof.is_check:  # otherwise the builder decides whether a check can serve this job
+        builder.proof(proof.method, threshold=proof.threshold, one_in=options.one_in)
 
 
 def _in_profile(draft: Draft, profile: Literal["pure", "command"] | None) -> Draft:

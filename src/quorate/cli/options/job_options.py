@@ -29,12 +29,12 @@ from quorate.model.buying import Way
 from quorate.model.demands import CUT_TEXT, SCRIPT_WORDS, ProofMethod
 from quorate.model.job import PARTS
 from quorate.privacy.tiers import tier_called
-from quorate.verify.confirmation.state import CONFIRM
 from quorate.verify.methods import (
+    CHECK,
     DEFAULT_FOR_ONE,
-    DEFAULT_FOR_SEVERAL,
     DEFAULT_IF_RESULTS_DIFFER,
     METHODS,
+    VOTE,
     method_named,
 )
 
@@ -50,11 +50,10 @@ MODULES = Group("For WebAssembly modules", sort_key=6)
 SPELLINGS = Group("Other spellings", sort_key=7)
 
 PROOF_HELP = (
-    f"How the result is checked: {', '.join((f'{name} ({method.summary})' for name, method in METHODS.items()))}, "
-    f"{CONFIRM} (others are drawn to repeat a job after its first operator has delivered; if they differ, a majority "
-    "of all operators runs it and reads its input). "
-    f"Without this option, your own node runs the job if it can. Otherwise the default is {DEFAULT_FOR_SEVERAL}, "
-    f"{DEFAULT_FOR_ONE} with --replication 1, or {DEFAULT_IF_RESULTS_DIFFER} for a model."
+    f"How the result is checked: {', '.join((f'{name} ({method.summary})' for name, method in METHODS.items()))}. "
+    f"Without this option, your own node runs the job if it can. Otherwise the default is {CHECK}, or "
+    f"{DEFAULT_FOR_ONE} with --replication 1, {VOTE} with --threshold, and {DEFAULT_IF_RESULTS_DIFFER} for a program "
+    "whose results differ between machines."
 )
 OPERATORS_HELP = "Use only these operators, such as acme,north,uni (default: any). quorate network members lists them."
 OUT_HELP = (
@@ -141,9 +140,9 @@ FOR_THRESHOLD = replace(FOR_REPLICATION, only={Mode.SHARES: lambda count: count 
 FOR_PROOF = replace(
     FOR_CHECKS,
     only={
-        Mode.SHARES: lambda name: name == DEFAULT_FOR_SEVERAL,
+        Mode.SHARES: lambda name: name == VOTE,
         Mode.EACH: lambda name: not method_named(name).is_proved,
-        Mode.CONTRACT | Mode.MODEL | SPLITS: lambda name: name != CONFIRM,
+        Mode.CONTRACT | SPLITS: lambda name: name != CHECK,
     },
 )
 FOR_PROVING = Scope(Mode.CONTRACT | ANY_COMMAND, deferred=Mode.JOB | Mode.EACH | SPLITS)

@@ -30,9 +30,11 @@ from quorate.model.responses.voting_capacity import advise_on_operators
 from quorate.model.sentences.unreachable_advice import UNREACHABLE, out_of_reach
 from quorate.model.units import AMOUNT_MAX, DAY_MS, HOUR_MS, KIB, MIB, ROUNDS_MAX, MicroCredits
 from quorate.scripts.named_limits import NamedLimits
+from quorate.verify.check.counting import COPIES, count_enough
 from quorate.verify.methods import method_of
 
 TRUST = Proof(method="trust", replicas=1, threshold=0, one_in=1)
+CONFIRM = Proof(method="confirm", replicas=COPIES, threshold=0, one_in=1)
 QUORUM = Proof(method="quorum", replicas=4, threshold=3, one_in=1)
 SMALL_QUORUM = Proof(method="quorum", replicas=3, threshold=3, one_in=1)
 PAIR = Proof(method="quorum", replicas=2, threshold=2, one_in=1)
@@ -121,7 +123,7 @@ def within_caps(draft: Draft, caps: JobLimits) -> Draft:
 def needs_fuel_first(draft: Draft) -> bool:
     """Return whether the draft returns its files at its fuel limit, but not at its time limit. That holds for a segment
     in WebAssembly, because a jury could not confirm a stop by time (docs/spec/segments.md)."""
-    is_single_run = method_of(draft.proof).is_single_run and not draft.copies
+    is_single_run = method_of(draft.proof).is_single_run
     return bool(draft.segment) and kind_of(draft.program).is_judged and is_single_run
 
 
@@ -131,9 +133,11 @@ def put_fuel_first(draft: Draft) -> Draft:
 
 
 def least_demanding(draft: Draft) -> Draft:
-    """Return a minimal version of the draft, whose quote lists every provider that could run the job."""
+    """Return a minimal version of the draft, whose quote lists every provider that could run the job. For a check,
+    those include the sleepers, or else the defaults would follow whoever is awake."""
     small = _cap_limits(draft, memory_bytes=1, fuel=1)
-    return dataclasses.replace(small, proof=TRUST, budget_micro=MicroCredits(AMOUNT_MAX))
+    proof = msgspec.structs.replace(draft.proof, replicas=1) if draft.proof.is_check else TRUST
+    return dataclasses.replace(small, proof=proof, spare_micro=0, budget_micro=MicroCredits(AMOUNT_MAX))
 
 
 async def quote_variants(draft: Draft, quote: Callable[[Draft], Awaitable[Quote]]) -> list[tuple[Draft, Quote]]:
@@ -166,12 +170,18 @@ def within_offers(draft: Draft, offers: Sequence[OfferLine], removed: Sequence[s
     if not offers:
         return draft  # the draft's quote will explain why no provider fits
     if draft.seeks_quorum and _is_pair_left(offers, removed):
-        draft = dataclasses.replace(draft, proof=PAIR)
+        pair = msgspec.structs.replace(CONFIRM, replicas=PAIR.replicas) if draft.proof.is_check else PAIR
+        draft = dataclasses.replace(draft, proof=pair)
     elif draft.seeks_quorum:
         advice = advise_on_operators(len(offers), _operators(offers))
         fix = f"{advice}; or pass --proof trust: nobody checks the result then"
         away = out_of_reach(sum(line.startswith(f"rule {UNREACHABLE} ") for line in removed))
-        draft = dataclasses.replace(draft, proof=usual_quorum(_operators(offers), f"the job{away}", fix))
+        vote = usual_quorum(_operators(offers), f"the job{away}", fix)
+        draft = dataclasses.replace(draft, proof=CONFIRM if draft.proof.is_check else vote)
+    if draft.proof.is_check and draft.hold != "named":
+        copies = draft.proof.replicas
+        further = max(0, count_enough(_operators(offers), copies) - copies)
+        draft = dataclasses.replace(draft, spare_micro=draft.budget_micro * further // copies)
     return _cap_limits(draft, fuel=_fuel_bought(draft, offers))
 
 

@@ -8,13 +8,12 @@ from typing import Any, Literal, NamedTuple
 import msgspec
 
 from quorate.client.drafting.buy_terms import is_of_one
-from quorate.client.drafting.defaults import QUORUM, TRUST
-from quorate.errors import ContradictoryOptions, Fix, InvalidField, NotProvable, Options, PolicyRefused
+from quorate.client.drafting.defaults import CONFIRM, QUORUM, TRUST
+from quorate.errors import ContradictoryOptions, Fix, NotProvable, Options, PolicyRefused
 from quorate.execute.kinds import kind_of
 from quorate.model.buying import Buy
 from quorate.model.demands import Proof, ProofMethod
 from quorate.model.program import Program
-from quorate.verify.confirmation.state import CONFIRM, COPIES_MAX, COPIES_MIN, SEQUENCE_COPIES
 from quorate.verify.methods import (
     DEFAULT_FOR_ONE,
     DEFAULT_IF_RESULTS_DIFFER,
@@ -34,9 +33,9 @@ def unprovable(what: str, fix: str = "choose --proof quorum") -> NotProvable:
     return NotProvable(f"{what} cannot be run with proof stark", field="program", limit=limit, fix=fix)
 
 
-def refuse_confirmation(what: str) -> ContradictoryOptions:
-    fix = Fix("omit ", Options("proof"), ", or choose ", Options(proof=QUORUM.method))
-    return ContradictoryOptions(f"proof {CONFIRM} cannot be used with {what}", field="proof", fix=fix)
+def _suits_check(rest: Mapping[str, Any]) -> bool:
+    """Return whether a job with these fields can have the proof `confirm` (`verify.methods.confirm.find_obstacle`)."""
+    return not (rest.get("privacy") or rest.get("buy") or ("demands" in rest and rest["demands"].bond_micro))
 
 
 class RequestedProof(NamedTuple):
@@ -47,34 +46,10 @@ class RequestedProof(NamedTuple):
     threshold: int = 0
     one_in: int | None = None
     place: Literal["", "here", "away"] = ""  # on the user's own node, or at providers
-    is_confirmed: bool = False  # `replicas` then counts the copies, each of which is a job with the method `trust`
 
     @property
     def is_proved(self) -> bool:
         return self.method is not None and METHODS[self.method].is_proved
-
-    def count_copies(self, program: Program, rest: Mapping[str, Any]) -> int:
-        """Return the number of copies with the proof `confirm`, or else 0. Raises a UserError if there can be none."""
-        if not self.is_confirmed:
-            return 0
-        kind = kind_of(program)
-        for is_given, what in (
-            (not kind.allows_segments, "a program that is no script, WebAssembly module or container"),
-            (rest.get("model"), "a model"),
-            (rest.get("privacy"), f"privacy {','.join(rest.get('privacy', ()))}"),
-            (rest.get("buy"), "another way to buy than at the listed prices"),
-        ):
-            if is_given:
-                raise refuse_confirmation(what)
-        if not kind.is_repeatable(program):
-            message = "only a repeatable program can be confirmed"
-            raise ContradictoryOptions(message, field="proof", fix=Fix("add ", Options(repeatable=True)))
-        copies = SEQUENCE_COPIES if self.replicas is None else self.replicas
-        if not COPIES_MIN <= copies <= COPIES_MAX:
-            message = f"proof {CONFIRM} cannot work with {copies} as the number of copies"
-            limit = f"{COPIES_MIN} to {COPIES_MAX}"
-            raise InvalidField(message, field="replication", limit=limit, fix="choose a number within that range")
-        return copies
 
     def for_way(self, buy: Buy | None) -> RequestedProof:
         """Default to a single provider if the way of buying calls for that and the user chose no proof or replicas."""
@@ -84,24 +59,25 @@ class RequestedProof(NamedTuple):
     def for_model(self, one_in: int | None) -> RequestedProof:
         """Use a model's `one_in` for the proof if providers check each other. Raises ContradictoryOptions."""
         name = self.method or (QUORUM.method if (self.replicas or 1) > 1 else None)
-        if one_in is None or name is None or name not in (QUORUM.method, DEFAULT_FOR_ONE):
+        if one_in is None or name is None or name not in (CONFIRM.method, QUORUM.method, DEFAULT_FOR_ONE):
             return self
         require_options(name, {"one_in": True})
         return self._replace(one_in=self.one_in or one_in)
 
     def decided(self, program: Program, rest: dict[str, Any], *, is_everyday: bool) -> tuple[Proof, tuple[str, ...]]:
         """Return the proof, and the settings that `Client.fit` may still change. May update `rest["model"].one_in`.
-        `is_everyday` selects the defaults of `quorate run`, where the proof is a quorum."""
+        `is_everyday` selects the defaults of `quorate run`."""
         # Whether providers can vote on a sold function is only known from their offers.
         is_unsure = is_everyday and bool(program.function) and self.replicas is None
         name = self.method if is_unsure else self._method_for(program)
-        is_usual = name in (None, QUORUM.method) and self.replicas is None and not self.threshold
         if self.place == "here":
             return OWN, ()
-        if self.is_confirmed:
-            return TRUST, ()
-        if is_everyday and is_usual:
-            return QUORUM, ("proof", "profile") if is_unsure and self.method is None else ("proof",)
+        is_open = is_everyday and self.replicas is None and not self.threshold
+        if name is None and not _suits_check(rest):
+            name = QUORUM.method if is_open or (self.replicas or 1) > 1 else DEFAULT_FOR_ONE
+        if is_open and name in (None, CONFIRM.method, QUORUM.method):
+            proof = QUORUM if name == QUORUM.method else CONFIRM
+            return proof, ("proof", "profile") if is_unsure and self.method is None else ("proof",)
         return self._proof(name, program, rest), ()
 
     def require_met_by(self, fixed: Proof) -> None:
@@ -112,7 +88,12 @@ class RequestedProof(NamedTuple):
             message = "one provider alone decides this contract's results, state and money, and nobody checks it"
             raise PolicyRefused(message, field="proof", fix=Fix("accept that with ", Options(proof="trust")))
         if self.replicas is not None:
-            choose_proof(self.method, self.replicas, self.threshold, self.one_in)
+            choose_proof(
+                self.method or (QUORUM.method if self.replicas > 1 else None),
+                self.replicas,
+                self.threshold,
+                self.one_in,
+            )
         least, replicas = method_of(fixed).least, self.replicas or 1
         is_weaker = self.method in CHECKED_BY_VOTE and fixed.method == QUORUM.method
         unmet = {
@@ -154,7 +135,7 @@ class RequestedProof(NamedTuple):
         """Build the proof. A lone provider gets spot checks if results are comparable, at the model's rate if any."""
         terms = rest.get("model")
         is_unchecked = rest.get("privacy") or (terms and not terms.one_in)
-        if name and not self.method and kind_of(program).compared(program) and not is_unchecked:
+        if name == TRUST.method and not self.method and kind_of(program).compared(program) and not is_unchecked:
             name = DEFAULT_IF_RESULTS_DIFFER
         if not (terms and name and METHODS[name].is_checked_by_owner):
             return choose_proof(name, self.replicas, self.threshold, self.one_in)

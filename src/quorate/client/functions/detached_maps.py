@@ -24,7 +24,6 @@ from quorate.client.blocking import connect
 from quorate.client.client import COLLUDERS_PER_MILLE
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted
-from quorate.client.drafting.proof_choice import refuse_confirmation
 from quorate.client.functions.call_drafts import CallDrafts, PackedCalls, add_calls
 from quorate.client.functions.map_names import name_detached_map
 from quorate.client.functions.map_parts import make_receipts_folder
@@ -142,8 +141,6 @@ class _MapRequest(BatchRequest):
 def _require_detachable(calls: PackedCalls, options: FunctionOptions) -> None:
     for option in ("here", "parts", "shared_interpreter"):
         if getattr(options, option):
-            if options.proof == CONFIRM:
-                raise refuse_confirmation(f"the option {option}")
             message = f"spawn_map cannot be used with the option {option}"
             raise errors.ContradictoryOptions(message, field=option, fix="omit that option, or use map")
     if len(calls.inputs) > CALLS_MAX:

@@ -21,7 +21,7 @@ from quorate.model.demands import RAY, Demands, without_client_words
 from quorate.model.job import NO_PRIORITY, Job, JobCore
 from quorate.model.serialization.codec import encode
 from quorate.model.submission import JobWraps, MemberWrap
-from quorate.model.units import DIGEST_BYTES, Digest, Millis, NodeId
+from quorate.model.units import AMOUNT_MAX, DIGEST_BYTES, Digest, MicroCredits, Millis, NodeId
 from quorate.privacy.sealed_programs import seal_module_keys
 from quorate.privacy.tier import CoreKeys, JobKeys, SealedJob
 from quorate.privacy.tiers import tier_of
@@ -118,7 +118,7 @@ def _core(
         privacy_level=tier.level,
         split=draft.split.terms if draft.split else None,
         proof=draft.proof,
-        budget_micro=draft.budget_micro,
+        budget_micro=MicroCredits(min(AMOUNT_MAX, draft.budget_micro + draft.spare_micro)),
         buy=draft.buy,
         timeouts=draft.timeouts,
         started_ms=draft.started_ms or now_ms,

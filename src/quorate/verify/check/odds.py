@@ -44,7 +44,7 @@ class Odds(NamedTuple):
 def compute_odds(weights: Iterable[int], colluders: int, copies: int = COPIES, is_thin: bool = False) -> Odds:
     """Return the odds in a pool whose operators have these weights, whichever of them the `colluders` are."""
     ranked = tuple(sorted(weights, reverse=True))
-    if 2 * colluders >= len(ranked) or colluders >= count_enough(len(ranked), copies, is_thin):
+    if copies < 2 or 2 * colluders >= len(ranked) or colluders >= count_enough(len(ranked), copies, is_thin):
         return Odds(inf, 1.0, 1.0)
     wins = [bound_win_ppb(ranked, free, copies) / CERTAIN_PPB for free in range(1, colluders + 1)]
     loss = 1 - max(wins, default=0.0)

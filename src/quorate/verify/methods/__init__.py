@@ -23,7 +23,8 @@ METHODS: Mapping[ProofMethod, type[Method]] = {
 }
 
 DEFAULT_FOR_ONE: ProofMethod = "rerun"
-DEFAULT_FOR_SEVERAL: ProofMethod = "quorum"
+CHECK: ProofMethod = "confirm"
+VOTE: ProofMethod = "quorum"
 DEFAULT_IF_RESULTS_DIFFER: ProofMethod = "spot"
 OWN = Proof(method="own", replicas=1, threshold=0, one_in=1)
 
@@ -51,11 +52,11 @@ def choose_proof(
 ) -> Proof:
     """Return the parameters for verifying a job's result, from a user's options and the defaults.
 
-    `name` is the proof method; None selects `quorum` for several providers, and `rerun` for one. `replicas` is the
-    number of providers, `threshold` how many must agree (0 for the network's default), and one job in `one_in` is
-    checked. Raises a UserError for a number that is out of range, or that the method would ignore.
+    `name` is the proof method; None selects `confirm`, but `quorum` for a threshold and `rerun` for one provider.
+    `replicas` is the number of providers, `threshold` how many must agree (0 for the network's default), and one job in
+    `one_in` is checked. Raises a UserError for a number that is out of range, or that the method would ignore.
     """
-    name = name or (DEFAULT_FOR_SEVERAL if (replicas or 1) > 1 else DEFAULT_FOR_ONE)
+    name = name or (DEFAULT_FOR_ONE if replicas == 1 or (one_in and not replicas) else VOTE if threshold else CHECK)
     require_options(name, {"threshold": bool(threshold), "one_in": one_in is not None})
     usual = METHODS[name].replicas
     if replicas is None and usual == 1 and "replication" in METHODS[name].options:
@@ -67,7 +68,7 @@ def choose_proof(
     one_in = METHODS[name].one_in if one_in is None else one_in
     _require_between("replication", replicas, COHORT_MAX)
     require_options(name, {"replication": replicas != usual})
-    if name == "confirm" and replicas < COPIES_MIN:
+    if name == CHECK and replicas < COPIES_MIN:
         fix = Fix("raise ", Options("replication"), ", or choose ", Options(proof="trust"))
         raise InvalidField(
             "nobody would confirm a single run", field="replication", limit=f"at least {COPIES_MIN}", fix=fix

@@ -13,13 +13,13 @@ from quorate.model.contracts.contract import Contract, Deployment
 from quorate.model.demands import Proof, ProofMethod
 from quorate.model.transaction import ContractHead, Head, Panel
 from quorate.model.units import DIGEST_BYTES, Digest, MicroCredits, Millis
-from quorate.verify.methods import DEFAULT_FOR_SEVERAL, choose_proof, method_of
+from quorate.verify.methods import VOTE, choose_proof, method_of
 
 
 def chosen_proof(method: ProofMethod | None, replicas: int | None, threshold: int) -> Proof | None:
     """Return the proof method that the options select, or None if `usual_proof` should choose it."""
-    method = method or DEFAULT_FOR_SEVERAL
-    if replicas is None and method == DEFAULT_FOR_SEVERAL:
+    method = method or VOTE
+    if replicas is None and method == VOTE:
         if threshold:
             raise ContradictoryOptions(
                 f"--threshold {threshold} was passed without --replication",
