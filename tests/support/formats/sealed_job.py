@@ -37,7 +37,7 @@ def _fixed(name: str) -> Digest:
 def vector() -> dict[str, Any]:
     user, vault = Identity.generate(DEFAULT_SUITE, lambda size: _fixed("user")), Vault(_fixed("vault"))
     parties = Parties(_fixed("network"), user.node_id, NodeId(_fixed("node")))
-    builder = Job.builder().wasm(ROOT / "examples" / "aggregation" / "aggregation.wasm").proof("rerun")
+    builder = Job.builder().wasm(ROOT / "examples" / "aggregation" / "aggregation.wasm").proof("quorum")
     draft = builder.private_input(UNIT * REPEAT).with_ownership_proof().replication(3).allow("ray").build()
     draws = [_fixed(name) for name in ("nonce", "content key", "salt", "proof")]
     left = iter(draws)
