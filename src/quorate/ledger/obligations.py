@@ -17,7 +17,7 @@ def list_obligations(state: State, node: NodeId, request: AskObligations) -> Obl
     obligations = [
         _describe_obligation(escrow, node, state.time_ms)
         for escrow in state.escrows.values()
-        if escrow.settlement is None and (node == escrow.agreement.node or node in escrow.terms.members)
+        if escrow.settlement is None and (node == escrow.agreement.node or _binds_member(escrow, node))
     ]
     due = [item for item in obligations if item.may_cancel or item.sealed_opening]
     channels = (key for key, item in state.channels.items() if node in (item.opened.node, item.opened.payee))
@@ -32,9 +32,14 @@ def list_obligations(state: State, node: NodeId, request: AskObligations) -> Obl
     )
 
 
+def _binds_member(escrow: Escrow, node: NodeId) -> bool:
+    """A check binds no member on the ledger. Its pool also has providers that have stopped serving."""
+    return node in escrow.terms.members and not escrow.terms.check
+
+
 def _may_concern(undrawn: Undrawn, node: NodeId) -> bool:
     """Return whether `node` requested this job, whose providers are not yet drawn, or is one of the candidates."""
-    return node == undrawn.agreement.node or node in undrawn.record.prices
+    return node == undrawn.agreement.node or (node in undrawn.record.prices and not undrawn.check)
 
 
 def _describe_obligation(escrow: Escrow, node: NodeId, time_ms: int) -> Obligation:

@@ -15,8 +15,10 @@ from tests.world.simulation.world import Habits, play
 
 from quorate.errors import CohortTooLarge, JobRejected, TransferTimeout
 from quorate.jobs.requester.check_state import read_check
+from quorate.ledger.obligations import list_obligations
 from quorate.market.pricing import place_micro
 from quorate.market.slot_waits import SLOT_WAIT_MS
+from quorate.model.networks.node_departure import AskObligations
 from quorate.model.units import JobId
 from quorate.receipt import verify
 from quorate.verify.check.odds import compute_odds
@@ -182,6 +184,22 @@ def test_a_thin_pool_needs_over_a_third_and_says_so():
             assert any("thin-pool" in line for line in report.trust)
 
     play(story, providers=12)
+
+
+def test_a_provider_that_has_stopped_serving_is_not_asked_and_owes_nothing():
+    async def story(world):
+        idle = world.computers["p03"]
+        assert await world.post("p03", idle.role.publisher.retraction()) == "ok"
+        await asyncio.sleep(3)
+        jobs = [await world.submit(draft_of(world, b"long 2 job %d" % number)) for number in range(8)]
+        assert not list_obligations(
+            world.money.state, idle.node_id, AskObligations(world.town.network, bytes(32))
+        ).agreements
+        for job in jobs:
+            state, _ = await settle(world, job)
+            assert idle.node_id not in {slot.member for slot in state.current.slots}
+
+    play(story, providers=4)
 
 
 def test_a_removed_operator_leaves_the_pool_at_once():

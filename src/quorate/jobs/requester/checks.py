@@ -192,8 +192,7 @@ def _follow_members(state: JobState, event: Reviewed, now: Millis) -> JobStep:
     """Record which members are away, and drop those that are present and have outrun their time limit."""
     effects: list[Effect] = []
     for slot in list_pending(state):
-        is_silent = now > slot.last_heard(event.heard) + SILENCE_MS
-        if not slot.commit and (is_silent or (event.is_absent(slot.member) and now > slot.heard_ms + PROBE_MS)):
+        if not slot.commit and now > slot.last_heard(event.heard) + SILENCE_MS:
             state = state if slot.away_ms else _put(state, msgspec.structs.replace(slot, away_ms=now))
         elif slot.away_ms:
             state = _put(state, _mark_present(slot, now))

@@ -19,6 +19,7 @@ from quorate.node.loop.loop_turn import Turn
 from quorate.node.loop.rows import pack, unpack
 from quorate.node.node import Node
 from quorate.node.retention.expiry_index import YEAR_DAYS
+from quorate.node.roles.requester.buying.market_state import MarketState
 from quorate.node.state_machines import Machines
 from quorate.verify.check import user_checks
 from quorate.verify.check.counting import judge
@@ -43,8 +44,9 @@ class _Work(msgspec.Struct, frozen=True):
 
 
 class Checks:
-    def __init__(self, node: Node, jobs: Machines[JobState, JobEvent, Effect]) -> None:
+    def __init__(self, node: Node, jobs: Machines[JobState, JobEvent, Effect], market: MarketState) -> None:
         self._node = node
+        self._market = market
         self._jobs = jobs
         node.keep(ROWS, lambda key, turn: None, self._restore)  # the jobs are restored before this
         self._users: dict[NodeId, UserChecks] = {}
@@ -107,8 +109,11 @@ class Checks:
             self._work[job] = after
 
     def _is_absent(self, provider: NodeId) -> bool:
+        """A provider without a valid offer may be online, but takes no new work."""
         presence = self._node.presence
-        return bool(presence.absence(provider)) or presence.is_withdrawing(provider)
+        return (
+            bool(presence.absence(provider)) or presence.is_withdrawing(provider) or provider in self._market.sleepers
+        )
 
     def _get(self, user: NodeId) -> UserChecks:
         if known := self._users.get(user):

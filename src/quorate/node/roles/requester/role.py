@@ -172,7 +172,7 @@ class Requester(Role):
         self.large_results = LargeResults(node, lambda: self.copies.is_enabled)
         self._own_delays = OwnDelays(node)
         self.jobs = Machines(node, self.machine(), self._carry_out, self._changed)
-        self.checks = Checks(node, self.jobs)
+        self.checks = Checks(node, self.jobs, self.market)
         self.copies: JobCopies = JobCopies(node, self.jobs, self.large_results, home)
         self.lost = LostJobs(node, self.jobs.knows, lambda signer: self.copies.name_tenant(signer))
         self._shortfalls = Shortfalls(node, self.jobs.live, self.jobs.step)

@@ -22,7 +22,7 @@ from quorate.market.matching import Match, MatchRequest, Scores, match, seats_fr
 from quorate.market.offer_book import Book, Listing
 from quorate.market.offer_search import Wanted
 from quorate.market.slot_waits import may_prefer_idle_providers
-from quorate.model.agreement import NO_OFFER, Agreement
+from quorate.model.agreement import Agreement
 from quorate.model.job import Job, JobCore
 from quorate.model.market.discovery import WANTED
 from quorate.model.network import Genesis, check_caps
@@ -101,6 +101,8 @@ class MarketState:
         self._standing: dict[Digest, tuple[str, str]] = {}
         self._free_stakes: dict[NodeId, int] = {}
         self._listed: tuple[StandingEntry, ...] = ()
+        self.sleepers: frozenset[NodeId] = frozenset()
+        """The providers that have no valid offer, but still count in the pool of a check."""
         self._promised_by: dict[Digest, NodeId] = {}
         self._presumed: dict[Digest, tuple[str, str]] = {}
         self.answer_ms: dict[NodeId, int] = {}
@@ -183,17 +185,12 @@ class MarketState:
             self._presumed = {}
             if self._listed != (listed := (*response.entries, *response.sleepers)):
                 self._listed, self._scored_ms = listed, Millis(0)
+                self.sleepers = frozenset(entry.provider for entry in response.sleepers)
             self._standing = {entry.offer: (entry.operator, entry.neighbourhood) for entry in response.entries}
             self._free_stakes = {entry.provider: entry.free_stake_micro for entry in response.entries}
             self._promised_by = {entry.offer: entry.provider for entry in response.entries}
             self._reputation = {entry.provider: entry.reputation for entry in response.entries}
         return True
-
-    def list_sleepers_offers(self) -> list[Digest]:
-        """Return the last offer that this node has of each sleeping provider."""
-        return [
-            one.digest for one in self.newest_of(entry.provider for entry in self._listed if entry.offer == NO_OFFER)
-        ]
 
     def about(self, provider: NodeId) -> tuple[Offer | None, int | None]:
         """Return a provider's newest offer, and its reputation if the ledger lists an offer from it."""
@@ -301,7 +298,7 @@ class MarketState:
                 one.operator,
                 one.neighbourhood,
                 one.reputation,
-                one.offer == NO_OFFER,
+                one.provider in self.sleepers,
                 self._book.get(one.provider),
             )
             for one in self._listed

@@ -217,7 +217,7 @@ class Offers:
     def standing(self, message: Message, turn: Turn) -> None:
         if self._market.standing(message.sender, message.body):
             self._unanswered_ms = None
-        self._keep_long(self._market.list_sleepers_offers())
+        self._keep_long(listing.digest for listing in self._market.newest_of(sorted(self._market.sleepers)))
         now = self._node.now()
         for key, waiting in list(self._unposted.items()):
             if self._market.stands(key):
