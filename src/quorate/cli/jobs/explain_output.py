@@ -11,7 +11,6 @@ from datetime import datetime
 from quorate.api.error_codes import error_named
 from quorate.cli.jobs.run_summary import describe_quoted_wait, favour_line
 from quorate.cli.terminal import render
-from quorate.client.batches.quoted_odds import describe_safer_vote
 from quorate.client.formatting.units import odds
 from quorate.errors import QuorateError, cause_and_fix
 from quorate.market.amount_formatting import in_credits
@@ -118,8 +117,6 @@ def print_short_quote(found: Quote, *, as_friend: bool = False) -> None:
         )
         if risk.under_load:
             render.say_field("", risk.under_load)
-        if advice := describe_safer_vote(risk):
-            render.say_field("safer", advice)
     _print_checks(found)
     render.note("--details shows the escrow, the providers, each tier with its price, and what you still trust")
 
@@ -312,8 +309,6 @@ def _print_risk(risk: Risk, is_proved: bool) -> None:
     render.say(f"These odds assume that {chance}, and that colluders vote together.")
     if risk.under_load:
         render.say_wrapped(risk.under_load)
-    if advice := describe_safer_vote(risk):
-        render.say_wrapped(f"{advice}.")
 
 
 def _print_offers(offers: tuple[OfferLine, ...]) -> None:

@@ -22,13 +22,9 @@ from quorate.market.amount_formatting import in_credits
 from quorate.verify.methods import method_of
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from quorate.client.client import Client
     from quorate.client.draft import Draft
     from quorate.client.drafting.defaults import Fitted
-    from quorate.model.responses.monitoring_views import ProviderView
-    from quorate.model.responses.views import Quote
 
 RETRIES_MAX = 4
 RETRY_DELAY_S = 0.2
@@ -105,16 +101,9 @@ async def unused_channel(client: Client, fitted: Fitted) -> str:
     )
 
 
-def print_confirm_offer(draft: Draft, quote: Quote, providers: Sequence[ProviderView], share: int, runs: int) -> None:
-    from quorate.client.batches.confirm_terms import describe_confirm_offer
-
-    if line := describe_confirm_offer(draft, quote, providers, share, runs):
-        render.say_field("confirm", line)
-
-
 async def print_quote_of(client: Client, draft: Draft, share: int, details: bool, output: OutputOptions) -> int:
     """Print the quote of a draft, and return the exit code. `share` is the share of colluders, in thousandths."""
-    from quorate.client.batches.quoted_odds import SEGMENTS_ADD_UP, ChainOdds, describe_chain_odds
+    from quorate.client.chains.rules import SEGMENTS_ADD_UP
     from quorate.client.drafting.defaults import list_build_times_ms
 
     fitted = draft = await client.lanes.chosen(draft)
@@ -136,7 +125,6 @@ async def print_quote_of(client: Client, draft: Draft, share: int, details: bool
         )
     if output.json:
         facts = client.sender_facts() | (draft.origin.runtime_as_data() if draft.origin else {})
-        facts |= {"chain": ChainOdds.of(found.risk)._asdict()} if draft.segment else {}
         render.say_json(asdict(found) | facts | ({"build_ms_max": sum(builds_ms)} if builds_ms else {}))
     elif details:
         print_quote(found, as_friend=is_favour(draft), kind=draft.program.kind)
@@ -145,10 +133,6 @@ async def print_quote_of(client: Client, draft: Draft, share: int, details: bool
     error = refusal(found)
     if draft.segment and not (error or output.json):
         render.say_field("chain", SEGMENTS_ADD_UP)
-        if found.risk and (line := describe_chain_odds(found.risk)):
-            render.say_field("", line)
-        with contextlib.suppress(errors.UserError):  # a token may lack the scope
-            print_confirm_offer(fitted, found, (await client.providers()).providers, share, 1)
     if error is None or output.json:
         return 0 if error is None else exit_code(error)
     raise error

@@ -35,7 +35,6 @@ from quorate.client.local.missing_file_reruns import RunAllowance
 from quorate.client.local.places import HERE, Place
 from quorate.files.file_formatting import some
 from quorate.files.operating_system import refuse_on_windows
-from quorate.verify.confirmation.state import CONFIRM
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
@@ -155,10 +154,6 @@ def run_from(
         options = forced_here(options)
     if options.checkpoint_exit_code is not None and not (here and Mode.EACH in mode):
         return _run_chain(words, options, result_options, mode, output, place)
-    if Mode.EACH in mode and options.proof == CONFIRM:
-        from quorate.cli.jobs.chain_commands import run_batch
-
-        return run_batch(words, options, result_options, output)
     if Mode.EACH in mode:
         from quorate.cli.jobs.each_run import run_each
 
@@ -187,10 +182,6 @@ def _run_program(
     def attempt(draft: Draft) -> int:
         # An idempotency key identifies one job, so with --key there is no retry with more files.
         reviewed = where if key else where._replace(review=partial(_review, draft, options, where))
-        if draft.copies:
-            from quorate.cli.jobs.confirmed_job import run_confirmed
-
-            return run_confirmed(draft, options, reviewed, output, allowance)
         ready = pack_for_this_machine(draft) if live else draft
         if place and live and not is_for_node(ready):
             return run_without_node(draft, ready, reviewed, output, live, place)
@@ -317,10 +308,6 @@ def submit(
                 draft = draft_in_mode(mode, options, words, output)
             return ChainCommand(draft, words, options, batch_options.force, output).submit()
         draft = draft_in_mode(mode, options, words, output)
-        if draft.copies:
-            from quorate.cli.jobs.confirmed_job import start_confirmed
-
-            return start_confirmed(draft, options, output).report(output)
         return submit_draft(draft, options, key, output)
 
 
@@ -390,14 +377,6 @@ def quote(
         from quorate.client.chains.rules import start_chain
 
         draft = start_chain(draft, options.checkpoint_exit_code)
-    if draft.copies:
-        from quorate.cli.jobs.batch_submission import quote_runs
-
-        if details:
-            raise errors.ContradictoryOptions(
-                "--details cannot be used with --proof confirm", field="details", fix="use --json"
-            )
-        return quote_runs(draft, 1, options, share, output)
     return with_chosen_sender(
         lambda client: print_quote_of(client, draft, share, details, output), draft, options, output, None
     )

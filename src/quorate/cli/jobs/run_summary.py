@@ -172,8 +172,6 @@ def sent_line(draft: Draft, *, seals_program: bool = False) -> str:
     places = method_of(draft.proof).places
     count = f"{replicas} or {places}" if places > replicas else str(replicas)
     providers = "the provider that runs it" if places == 1 else f"the {count} providers that run it"
-    if draft.copies:
-        providers = "the operators that run it"
     program = f"{_name_program(draft)}, " if seals_program and draft.model is None else ""  # a model has its own line
     line = f"{program}{_contents(draft)}{_data_sets(draft)}; {draft.tier.words.note.format(providers=providers)}"
     if method_of(draft.proof).is_proved:

@@ -47,6 +47,7 @@ from quorate.model.units import Digest
 from quorate.verify.methods import method_of
 
 FIELD = "checkpoint-exit-code"
+SEGMENTS_ADD_UP = "the price is for one segment; each is a job of its own, and a wrong one makes all later ones wrong"
 COUNT_STEPS = (
     "checkpoints by wall time cannot be voted on, because each provider stops at another step; stop after a counted "
     "number of steps, as docs/guides/jobs/long-runs.md shows"
