@@ -14,7 +14,7 @@ ADDRESS = f"http://127.0.0.1:{PORT}"
 RUNS = "/v1/runs"
 SERVED_BY = "`quorate api` serves this on your own machine, because it needs your keys."
 UPLOADS = ("program", "file")  # the form fields that must be files
-REPEATED = ("file", "env")  # the form fields that may occur more than once
+REPEATED = ("file", "env", "allow")  # the form fields that may occur more than once
 FIELDS = {
     "program": "The Python script or notebook.",
     "file": "A data file or module that the script uses. Its file name is its path, such as data/may.csv.",
@@ -22,8 +22,10 @@ FIELDS = {
     "arguments": "Command-line arguments, quoted as in a shell.",
     "env": "NAME=value.",
     "name": "A name to show in job lists. Your node can read it.",
-    "proof": "quorum, rerun or trust. By default, three of four providers must agree, if enough are available.",
-    "replication": "How many providers run the job.",
+    "proof": "confirm (the default, which needs three operators), quorum, rerun, or trust for no check.",
+    "replication": "How many runs must at least agree. With `quorum`, how many providers vote.",
+    "operators": "The only operators that may run the job and read its files, such as acme,north,uni.",
+    "allow": "A weakness to accept, as for `quorate run --allow`, such as `thin-pool`.",
     "budget": "The maximum cost of the job, in micro-credits.",
     "runtime": "A name from `quorate runtime list`.",
     "seed": "The seed of the script's random numbers.",
@@ -104,8 +106,8 @@ _RESULT = RunResult(
     output="north 12.50\n",
     files=(_FILE,),
     voted=True,
-    vote="4 of 4 agree",
-    paid_micro=4_800,
+    vote="3 of 3 agree",
+    paid_micro=3_600,
 )
 FORM_EXAMPLE = {"program": "print(open('sales.csv').read())", "file": [_TABLE], "arguments": "--year 2026"}
 ROUTES = {
@@ -114,7 +116,7 @@ ROUTES = {
         RUNS,
         "Seals, signs and submits a script with its files. Repeating an `Idempotency-Key` returns the same job.",
         "-F program=@sales.py -F file=@sales.csv",
-        StartedRun(_JOB, _URL, "quorum", 4),
+        StartedRun(_JOB, _URL, "confirm", 3),
         status=202,
     ),
     "run_result": RunRoute(

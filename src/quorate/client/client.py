@@ -359,8 +359,7 @@ class Client(ProductNamespaces):
     async def submit(self, draft: Draft, key: str = "") -> str:
         """Encrypt, sign and submit a job, without waiting for its result.
 
-        The method returns once the node can run the job without this client. If you left the proof open and only three
-        of four providers are left, the job is replaced by one for three, with a warning on standard error.
+        The method returns once the node can run the job without this client.
 
         Args:
             draft: The job, from `Builder.build`.

@@ -16,7 +16,7 @@ from starlette.datastructures import ImmutableMultiDict, UploadFile
 from quorate.client.draft import Draft
 from quorate.client.drafting import bytecode
 from quorate.client.drafting.builder import Builder
-from quorate.client.drafting.defaults import QUORUM, AskedLimits
+from quorate.client.drafting.defaults import AskedLimits
 from quorate.client.drafting.input_sources import is_contract
 from quorate.client.drafting.request_to_job import RunRequest, builder_of, refuse_script_options
 from quorate.client.drafting.seeds import refuse_seed
@@ -25,12 +25,12 @@ from quorate.client.user_text.typed_numbers import whole_number
 from quorate.errors import ContradictoryOptions, InvalidField, MissingPackage, PolicyRefused, QuorateError
 from quorate.files.disk_names import require_plain_names
 from quorate.model.buying import NOW
-from quorate.model.demands import ProofMethod
+from quorate.model.demands import ProofMethod, operators_named
 from quorate.model.runs.workspace import path_problem
 from quorate.model.units import MIB
 from quorate.privacy.tier import Tier
 from quorate.privacy.tiers import tier_called
-from quorate.verify.methods import choose_proof, method_named
+from quorate.verify.methods import method_named
 
 DIGITS_MAX = 18
 PACKAGE_LISTS = ("requirements.txt", "pyproject.toml", "uv.lock", "Pipfile")
@@ -105,8 +105,10 @@ def draft_of(form: Form, notes: list[str]) -> Draft:
         builder.privacy(*tier.privacy)
     _set_proof(builder, form)
     builder.privacy(*_read_tier(form).privacy)
-    if allowed := form.text("allow"):
-        builder.allow(allowed)
+    if allowed := form.texts("allow"):
+        builder.allow(*filter(None, allowed))
+    if operators := form.text("operators"):
+        builder.operators(*operators_named(operators))
     builder.buy(form.text("buy") or NOW)
     if (budget := form.number("budget")) is not None:
         builder.budget(budget)
@@ -174,7 +176,7 @@ def _read_request(form: Form, folder: Path) -> RunRequest:
         environment=dict(map(_parse_variable, form.texts("env"))),
         runtime=form.text("runtime"),
         seed=form.number("seed"),
-        allow=[form.text("allow")],
+        allow=form.texts("allow"),
         public=not tier.wraps_keys,
         limits=AskedLimits(**limits),
         is_uploaded=True,
@@ -209,11 +211,9 @@ def _save_upload(upload: UploadFile, folder: Path) -> Path:
 
 
 def _set_proof(builder: Builder, form: Form) -> None:
-    if not form.text("proof") and form.number("replication") is None:
-        return  # keep the builder's default, which depends on whether providers can vote on this program
-    method, replicas = form.text("proof") or QUORUM.method, form.number("replication")
-    if (method, replicas) == (QUORUM.method, None):
-        builder.proof(QUORUM.method)  # `Client.fit` chooses the number of replicas
-        return
-    proof = choose_proof(cast(ProofMethod, method), replicas)
-    builder.replication(proof.replicas).proof(proof.method)
+    """Set only what the form names. The builder and `Client.fit` choose the rest, as for the command line."""
+    method, replicas = cast(ProofMethod, form.text("proof")), form.number("replication")
+    if method:
+        builder.proof(method)
+    if replicas is not None:
+        builder.replication(replicas)

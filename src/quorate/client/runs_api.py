@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import ExitStack, suppress
-from dataclasses import replace
 from http import HTTPStatus
 from itertools import chain
 from urllib.parse import quote, urlencode
@@ -44,7 +43,7 @@ from quorate.model.runs.workspace import FILES_MAX
 from quorate.model.sentences.sentence_wording import SHOWN
 from quorate.model.serialization import json_form
 from quorate.receipt.verify import to_json
-from quorate.verify.methods import DEFAULT_FOR_ONE, choose_proof
+from quorate.verify.methods import DEFAULT_FOR_ONE
 
 SUFFIXES = (".py", ".ipynb")
 """The accepted file types. Compiled languages are excluded: a compiler would run here and could embed local files."""
@@ -132,11 +131,9 @@ async def start_run(client: Client, request: Request) -> Response:
     draft = await _read_draft(request, warnings)
     key = request.headers.get(idempotency.HEADER, "")
     if not (key and await client.knows(key, draft)):
-        draft = await _fit_draft(client, draft, warnings)
+        draft = await _fit_draft(client, draft)
     view = await client.status(await client.submit(draft, key))
-    if view.replicas < draft.proof.replicas and draft.seeks_quorum:
-        warnings.append(f"only {view.replicas} providers could run the job, so all {view.replicas} must agree")
-    started = StartedRun(view.job, _url(request, view.job), view.proof, view.replicas, tuple(warnings))
+    started = StartedRun(view.job, _url(request, view.job), view.proof, draft.proof.replicas, tuple(warnings))
     return Response(json_form.to_json(started), HTTPStatus.ACCEPTED, {**PRIVATE, "Location": started.url}, JSON)
 
 
@@ -231,19 +228,12 @@ def _skips_missing(form: Form) -> bool:
     return bool(form.text(SKIP))
 
 
-async def _fit_draft(client: Client, draft: Draft, warnings: list[str]) -> Draft:
-    """Fit the draft to the offers. As in the SDKs, a job with the default proof skips the vote if too few fit."""
+async def _fit_draft(client: Client, draft: Draft) -> Draft:
     try:
         fitted, found = await client.fit(draft)
     except errors.CohortTooLarge as error:
-        if not draft.usual_proof:
-            raise
-        alone = replace(draft, proof=choose_proof(DEFAULT_FOR_ONE, None), left_open=draft.left_open - {"proof"})
-        fitted, found = await client.fit(alone)
-        if found.error == type(error).__name__:  # still too few; only the user may choose --proof trust
-            raise
-        fitted = replace(fitted, left_open=fitted.left_open | {"proof"})  # keeps its idempotency key valid
-        warnings.append(f"the job gets no vote, because {error.message}; proof=quorum demands one")
+        error.fix = error.fix.replace("--proof ", "-F proof=")
+        raise
     if found.error:
         fix = "run quorate quote to see who was left out, and why"
         if found.needed_micro:
@@ -341,7 +331,9 @@ def _failure(client: Client, view: JobView, result: Result, log: bytes) -> error
 
 async def _describe_run(client: Client, request: Request, view: JobView) -> Response:
     shown = RunResult(job=view.job, state=view.state, paid_micro=view.paid_micro)
-    if view.has_result:
+    if view.awaited:
+        shown = msgspec.structs.replace(shown, warnings=(view.wait_line,))
+    elif view.has_result:
         shown = await _with_result(client, shown, view, request)
     elif view.ended:
         shown = msgspec.structs.replace(shown, error=str(error_without_result(view)))

@@ -101,6 +101,8 @@ def state(job: JobView) -> str:
         return "overtaken"
     if job.refuted_by:
         return "refuted"
+    if job.awaited:
+        return "waiting for operators"
     if job.wait and job.wait.cause == "slot":
         return "waiting for a slot"
     return job.line if job.runs_line else job.doing
@@ -128,7 +130,7 @@ def _describe_running(job: JobView) -> tuple[str, str]:
             "The program that submitted it has not yet sent the input key to the providers.",
         )
     if job.wait_line:
-        return job.wait_line.capitalize(), since
+        return job.wait_line[0].upper() + job.wait_line[1:], since
     if not job.round:
         return f"Starting: {job.doing}", since
     return f"Running: {job.replied} of {job.replicas} {'has' if job.replied == 1 else 'have'} responded", since
@@ -151,7 +153,7 @@ def _describe_ended(job: JobView, caps: JobLimits) -> tuple[str, str]:
     if reached := limit_reached(job, caps, job.outcome):
         return f"{LIMITS[job.outcome]}: increase the limit", f"The program {reached[0]}. Fix: {reached[1]}."
     if job.outcome == "proof_too_long":
-        return "The run is too long for a proof", f"Only the run is paid for: it {cost}. Fix: choose the proof quorum."
+        return "The run is too long for a proof", f"Only the run is paid for: it {cost}. Fix: choose the proof confirm."
     if job.outcome == "no_match":
         return "No file to vote on", f"A pattern of --vote-on matches no file that can be returned. The job {cost}."
     if job.program_failed:

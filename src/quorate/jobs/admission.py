@@ -74,7 +74,7 @@ def _check_features(job: Job, genesis: Genesis, now_ms: Millis) -> None:
         raise _build_unsupported_error(
             f"the proof method {core.proof.method}",
             "proof",
-            "pass --proof quorum, because the genesis of this network specifies no verifier",
+            "pass --proof confirm, because the genesis of this network specifies no verifier",
         )
     if core.wrap_authority != "client":
         raise _build_unsupported_error(

@@ -134,6 +134,10 @@ def build_quote(
     if isinstance(found, NoMatch):
         return _build_unpriced_quote(found, common)
     terms = found.agreement
+    if terms.proof.is_check and tier_of(core).wraps_keys:
+        first, *others = common["who_sees"]
+        readers = _describe_check_readers(core, len({entry.operator for entry in entries}))
+        common["who_sees"] = (first, readers, *others)
     if on_ray := describe_ray_trust(listed):
         common["who_sees"] += (on_ray,)
     if terms.pays_split_vote:
@@ -363,6 +367,16 @@ def _describe_visibility(core: JobCore) -> tuple[str, ...]:
     # Large inputs have no digest yet when they are quoted.
     sets = describe_data_sets(core).replace(f"{'0' * 16} (", "your large files (")
     return tuple(filter(None, (words.who_sees, *split, *words.others_see, program, wheels, sets, bidders)))
+
+
+def _describe_check_readers(core: JobCore, pool: int) -> str:
+    """Return how many of the `pool` operators that can be asked may come to read the input of a check."""
+    if pool <= core.proof.replicas:
+        return f"They belong to {pool} operators."
+    limit = "" if core.demands.operators else "; --operators limits them"
+    return (
+        f"They belong to {core.proof.replicas} operators, but up to all {pool} in a dispute or if some are away{limit}."
+    )
 
 
 def _describe_price_bond(request: MatchRequest, proof: Proof) -> tuple[str, ...]:

@@ -129,7 +129,7 @@ def require_showable(job: Job) -> None:
                 f"the {name} has {size} bytes, which is too large for a STARK proof",
                 field=name,
                 limit=f"{limit} bytes with --proof stark",
-                fix="pass --proof quorum",
+                fix="pass --proof confirm",
             )
 
 

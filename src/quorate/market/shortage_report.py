@@ -87,7 +87,7 @@ def _describe_cause(core: JobCore, found: int, listings: Sequence[Listing]) -> t
     if offered and (lack := _describe_enclave_gap(core, [one.offer for one in listings])):
         return lack
     if offered and method_of(core.proof).is_proved and not any(one.offer.prices.prove_micro for one in listings):
-        fix = "pass --proof quorum, or wait a minute if the providers are new, because they test their prover first"
+        fix = "pass --proof confirm, or wait a minute if the providers are new, because they test their prover first"
         return NO_PROVER, fix
     code = core.demands.enclave_code
     codes = {o.offer.enclave.measurement for o in listings if o.offer.enclave}

@@ -224,7 +224,7 @@ def draft_run(run: RecipeRun, *, on_network: bool = False, budget_micro: int | N
     builder.private_input(run.stdin).with_ownership_proof().everyday(asked)
     builder.resources(cpu_cores=limits.cores, storage_bytes=limits.storage_bytes or None)
     if on_network:
-        builder.away().proof("quorum")
+        builder.away()
     if budget_micro is not None:
         builder.budget(budget_micro)
     local_files = tuple(

@@ -49,7 +49,7 @@ class RunRequest:
     entrypoint_files: Sequence[Named] = ()
     """Files that are sent only if `arguments` go to an entry point, because the first of them is then no program."""
     repeatable: bool = False
-    """Whether the user declares that every run of the container writes the same bytes, so that providers can vote."""
+    """Whether every run of the container is to write the same bytes, so that it gets pins and can be checked."""
     vote_on: Sequence[str] = ()
     """For a container or a native script: patterns of the files that providers vote on, with the exit code. All other
     output then comes from one provider, and is unchecked. For a container, this implies `repeatable`."""
@@ -66,7 +66,7 @@ class RunRequest:
     """How to handle local files that a script needs but the user has not named. "ask" fails if `ask` is None."""
     ask: Callable[[str], bool] | None = None
     """Prompts the user with a question, and returns whether the answer is yes."""
-    readers: str = "The providers that run it can read them"
+    readers: str = "The providers that run it can read them, and in a dispute all others that may run it"
     """The sentence in that prompt that states who can read the files. It is empty if the job runs locally."""
     command_with: Callable[[Sequence[str]], str] | None = None
     """Returns the user's command with extra options, for error messages. If None, errors name Python keywords."""

@@ -11,13 +11,25 @@ from datetime import datetime
 from quorate.api.error_codes import error_named
 from quorate.cli.jobs.run_summary import describe_quoted_wait, favour_line
 from quorate.cli.terminal import render
+from quorate.client.formatting.run_endings import advise_on_sleepers
 from quorate.client.formatting.units import odds
 from quorate.errors import QuorateError, cause_and_fix
+from quorate.files.file_formatting import some
 from quorate.market.amount_formatting import in_credits
-from quorate.model.responses.views import Explanation, Member, OfferLine, Quote, RankedNode, Risk, TierLine, WayLine
-from quorate.model.sentences.sentence_wording import WITHOUT_ENGINE
+from quorate.model.responses.views import (
+    Explanation,
+    JobView,
+    Member,
+    OfferLine,
+    Quote,
+    RankedNode,
+    Risk,
+    TierLine,
+    WayLine,
+)
+from quorate.model.sentences.sentence_wording import SHOWN, WITHOUT_ENGINE
 from quorate.model.sentences.unreachable_advice import NO_PROVIDERS
-from quorate.verify.methods import method_named
+from quorate.verify.methods import CHECK, method_named
 
 RANKED_MAX = 12
 STATUS_TEXTS = {
@@ -29,13 +41,17 @@ STATUS_TEXTS = {
 }
 
 
-def print_explanation(found: Explanation, trust: tuple[str, ...] = (), runs_line: str = "") -> None:
+def print_explanation(found: Explanation, view: JobView, trust: tuple[str, ...] = ()) -> None:
     """Print why a job is in its present state, and the assumptions of its receipt."""
     render.say(f"job: {found.job}")
     render.say(f"state: {found.state.replace('_', ' ')} (stage {found.stage})")
-    if runs_line:
-        render.say(f"runs: {runs_line}")
-    if found.round:
+    is_check = view.proof == CHECK  # it has only one round
+    if view.awaited:
+        render.say(f"waits: {view.wait_line}")
+        render.say(f"fix: {advise_on_sleepers(view)}")
+    if view.runs_line:
+        render.say(f"runs: {view.runs_line}")
+    if found.round and not is_check:
         render.say(f"round: {found.round} of {found.rounds_max}")
     clock = found.clock
     if clock == "none":
@@ -48,10 +64,14 @@ def print_explanation(found: Explanation, trust: tuple[str, ...] = (), runs_line
         render.title("Nodes that were excluded, and why")
         render.say_table(("node", "rule", "why"), [(row.node, row.rule, f"it {row.why}") for row in removed])
     if found.ranking:
-        _print_ranking(found.ranking)
+        _print_ranking(found.ranking, is_check=is_check)
     if members := found.members:
         render.title("Providers that were asked, and how far each got")
-        render.say_table(("node", "round", "last status"), [_member(row) for row in members])
+        if is_check:
+            render.say_table(("node", "last status"), [(row.node[:8], _describe_member(row)) for row in members])
+        else:
+            rows = [(row.node[:8], row.round, _describe_member(row)) for row in members]
+            render.say_table(("node", "round", "last status"), rows)
     if notes := found.notes:
         render.title("What was decided, and when")
         render.say_table(("time", "what"), [(_clock_time(line.time_ms), line.text) for line in notes])
@@ -61,7 +81,7 @@ def print_explanation(found: Explanation, trust: tuple[str, ...] = (), runs_line
             render.say_wrapped(sentence)
 
 
-def _print_ranking(ranking: tuple[RankedNode, ...]) -> None:
+def _print_ranking(ranking: tuple[RankedNode, ...], *, is_check: bool) -> None:
     render.title("Ranking of the eligible providers")
     rows = [
         (
@@ -77,22 +97,23 @@ def _print_ranking(ranking: tuple[RankedNode, ...]) -> None:
     ]
     render.say_table(("node", "operator", "weight", "drawn", "costs at most", "stated region", "responds in"), rows)
     more = f"{len(ranking) - len(rows)} more are listed by --json. " if len(ranking) > len(rows) else ""
+    weight = "its reputation score and its price. Its load counts only if the job has no vote."
+    if is_check:
+        weight = "its size and its price. Those that are offline stay in the draw."
     render.say_wrapped(
-        f"{more}The nearest eligible providers enter the random draw. A provider's weight in the draw follows its "
-        "reputation score and its price. Its load counts only if the job has no vote."
+        f"{more}The nearest eligible providers enter the random draw. A provider's weight in the draw follows {weight}"
     )
 
 
-def _member(row: Member) -> tuple[object, ...]:
-    status = STATUS_TEXTS.get(row.said, row.said) if row.holds else f"lost its place: {row.said}"
-    return (row.node[:8], row.round, status)
+def _describe_member(row: Member) -> str:
+    return STATUS_TEXTS.get(row.said, row.said) if row.holds else f"lost its place: {row.said}"
 
 
 def _clock_time(time_ms: int) -> str:
     return datetime.fromtimestamp(time_ms / 1000).strftime("%H:%M:%S.") + f"{time_ms % 1000:03d}"
 
 
-def print_short_quote(found: Quote, *, as_friend: bool = False) -> None:
+def print_short_quote(found: Quote, *, as_friend: bool = False, is_anonymous: bool = False) -> None:
     """Print the price, who can read the data, and the odds. If the job cannot run, print the excluded providers."""
     if found.error:
         _print_left_out(found)
@@ -110,6 +131,9 @@ def print_short_quote(found: Quote, *, as_friend: bool = False) -> None:
     render.say_field("who sees", " ".join(sentence.removesuffix(".") + "." for sentence in found.who_sees))
     if found.session:
         render.say_field("odds", found.session.sentence)
+    elif found.risk and _is_check(found):
+        for name, text in _list_check_odds(found, found.risk, is_anonymous=is_anonymous):
+            render.say_field(name, text)
     elif risk := found.risk:
         render.say_field("odds", f"if {_colluding(risk)}:")
         render.say_field(
@@ -121,7 +145,7 @@ def print_short_quote(found: Quote, *, as_friend: bool = False) -> None:
     render.note("--details shows the escrow, the providers, each tier with its price, and what you still trust")
 
 
-def print_quote(found: Quote, *, as_friend: bool = False, kind: str = "") -> None:
+def print_quote(found: Quote, *, as_friend: bool = False, is_anonymous: bool = False, kind: str = "") -> None:
     """Print what a job would cost, who could read what, how it could go wrong, and every privacy and proof method."""
     if found.is_here:
         print_short_quote(found)
@@ -136,7 +160,11 @@ def print_quote(found: Quote, *, as_friend: bool = False, kind: str = "") -> Non
         render.say_wrapped(sentence)
     if found.session and found.session.sentence:
         render.say_wrapped(found.session.sentence)
-    if found.risk and not found.session:  # vote odds do not apply to secret shares: one operator can stop the run
+    if found.risk and _is_check(found):
+        render.title("Odds")
+        for _, text in _list_check_odds(found, found.risk, is_anonymous=is_anonymous):
+            render.say_wrapped(text)
+    elif found.risk and not found.session:  # vote odds do not apply to secret shares: one operator can stop the run
         _print_risk(found.risk, _is_proved(found))
     _print_checks(found)
     render.title("Privacy tiers, with the price of this job in credits")
@@ -152,6 +180,22 @@ def print_quote(found: Quote, *, as_friend: bool = False, kind: str = "") -> Non
     render.title("Good to know")
     for sentence in found.sentences:
         render.say_wrapped(sentence)
+
+
+def _is_check(found: Quote) -> bool:
+    return any(row.state == "chosen" and row.name == CHECK for row in found.proof)
+
+
+def _list_check_odds(found: Quote, risk: Risk, *, is_anonymous: bool) -> list[tuple[str, str]]:
+    """Return the labelled lines on a check's odds. No liar is remembered for an anonymous job, so it has its own."""
+    lines = [("odds", risk.sentence)]
+    if is_anonymous:
+        lines = [("odds", f"If {_colluding(risk)}, this job's result is wrong: {odds(risk.wrong_ppb)}.")]
+    if SHOWN["thin_pool"] in found.sentences:
+        lines.append(("", SHOWN["thin_pool"]))
+    if risk.asleep:
+        lines.append(("asleep", f"The job may have to wait for offline operators: {some(risk.asleep)}."))
+    return lines
 
 
 def _print_checks(found: Quote) -> None:
@@ -185,11 +229,11 @@ def _describe_start(row: WayLine, found: Quote) -> str:
 
 def print_tiers(title: str, cells: Mapping[str, str]) -> None:
     """Print the table of the privacy tiers in `cells`, with their values in an extra column named `title`."""
-    from quorate.privacy.tiers import FOOTNOTE, SHOWN, TITLES
+    from quorate.privacy import tiers
 
-    rows = [(tier.name, cell, *tier.words.compared) for tier in SHOWN if (cell := cells.get(tier.name))]
-    render.say_table(("tier", title, *TITLES), rows)
-    render.say_filled(FOOTNOTE)
+    rows = [(tier.name, cell, *tier.words.compared) for tier in tiers.SHOWN if (cell := cells.get(tier.name))]
+    render.say_table(("tier", title, *tiers.TITLES), rows)
+    render.say_filled(tiers.FOOTNOTE)
 
 
 def _format_range(least_micro: int, most_micro: int) -> str:
@@ -285,6 +329,8 @@ def _bond(found: Quote) -> str:
 
 
 def _cohort(found: Quote) -> str:
+    if found.risk and _is_check(found):
+        return f"at least {found.needed} of {found.risk.operators} operators must agree; a dispute pays a majority"
     replicas = render.plural(found.replicas, "replica")
     rounds = render.plural(found.rounds, "round")
     reserves = render.plural(found.reserves, "reserve")

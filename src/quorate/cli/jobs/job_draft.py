@@ -16,7 +16,7 @@ from typing import Any, Literal
 import msgspec
 
 from quorate.cli.jobs.named_files import list_named_files
-from quorate.cli.jobs.run_summary import CONFIRMING_READERS, FewNotes
+from quorate.cli.jobs.run_summary import FewNotes
 from quorate.cli.options.job_options import JobOptions
 from quorate.cli.options.option_checks import list_typed
 from quorate.cli.options.usage_errors import WrongUsage
@@ -25,10 +25,12 @@ from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import QUORUM, AskedLimits
 from quorate.client.drafting.large_inputs import find_data
+from quorate.client.drafting.proof_choice import RequestedProof
 from quorate.client.drafting.request_to_job import RunRequest, builder_of, is_function, is_model
 from quorate.client.results.array_elements import lines_of
 from quorate.environments.version_options import suggest_earlier_date
 from quorate.errors import ContradictoryOptions, InvalidField, UserError, WrongArguments
+from quorate.model.buying import NOW, WAYS
 from quorate.model.demands import OLD_DATA, allowed_parts, operators_named
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.job_parts.job_labels import labels_of
@@ -40,6 +42,7 @@ from quorate.publishing.recipes import DEFAULTS, Purpose, make_recipe, name_limi
 from quorate.publishing.saved_command import SavedCommand
 from quorate.scripts.named_limits import require_amount, require_amounts, require_milliseconds
 from quorate.scripts.steps.job_step import is_step
+from quorate.verify.check.counting import COPIES
 from quorate.verify.methods import CHECK, OWN, VOTE, choose_proof, method_named
 
 STANDARD_INPUT = Path("-")
@@ -215,7 +218,7 @@ def request_of(options: JobOptions, words: Sequence[str], purpose: Purpose = "jo
         share_private_image=options.share_private_image,
         entrypoint=options.entrypoint,
         entrypoint_files=() if options.file else _named_by_command(options, request, ["", *arguments[:1]]),
-        repeatable=options.repeatable or (options.proof == CHECK and bool(options.container)),
+        repeatable=options.repeatable or (bool(options.container) and not _is_unchecked(options)),
         vote_on=options.vote_on,
         kept_folders=options.keep_dir,
         has_tree=purpose != "bundle" and options.checkpoint_exit_code is None,
@@ -240,6 +243,11 @@ def request_of(options: JobOptions, words: Sequence[str], purpose: Purpose = "jo
     return request
 
 
+def _is_unchecked(options: JobOptions) -> bool:
+    is_of_one = options.buy in WAYS and WAYS[options.buy].is_of_one and not (options.proof or options.replication)
+    return is_of_one or RequestedProof(options.proof, options.replication).is_unchecked
+
+
 def _describe_command(options: JobOptions, program: str = "", arguments: Sequence[str] = ()) -> SavedCommand:
     typed = {name: value for name, value in list_typed(options).items() if name in DEFAULTS}
     return SavedCommand(program=program, arguments=(*arguments, *options.arg), **typed)
@@ -249,12 +257,17 @@ def _describe_readers(options: JobOptions) -> str:
     if options.proof == OWN.method:
         return ""
     tier = tier_asked(options)
-    is_usual = options.proof in (None, QUORUM.method) and not options.one_in and not tier.enclave
-    count = options.replication or QUORUM.replicas
-    providers = "the provider that runs it" if count == 1 else f"the {count} providers that run it"
-    if not is_usual:
-        providers = CONFIRMING_READERS if options.proof == CHECK else "the providers that run it"
-    words = tier.words.note.format(providers=providers)
+    count = options.replication
+    is_plain = not (options.one_in or tier.privacy or options.bond or options.buy not in (None, NOW))
+    if is_plain and options.proof in (None, CHECK) and count != 1 and options.threshold is None:
+        further = "the others that you named" if options.operators else "all others, unless --operators limits them"
+        readers = tier.words.note.format(providers=f"the {count or COPIES} operators that run it")
+        words = f"{readers}; in a dispute, or if some are away, so may {further}" if tier.wraps_keys else readers
+    elif options.proof in (None, VOTE) and not (options.one_in or tier.enclave):
+        providers = f"the {count or QUORUM.replicas} providers that run it"
+        words = tier.words.note.format(providers="the provider that runs it" if count == 1 else providers)
+    else:
+        words = tier.words.note.format(providers="the providers that run it")
     words = words.removeprefix("only ")
     return words[0].upper() + words[1:] + (", whose operator can read them" if tier.simulated else "")
 

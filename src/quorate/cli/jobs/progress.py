@@ -15,7 +15,7 @@ from quorate.api.error_codes import decode_error
 from quorate.cli.jobs.live_log import LiveLog, work_line
 from quorate.cli.terminal import render
 from quorate.cli.terminal.transfer_display import TransferMeter
-from quorate.client.formatting.run_endings import more_time, out_of_stack, with_price
+from quorate.client.formatting.run_endings import advise_on_sleepers, more_time, out_of_stack, with_price
 from quorate.errors import QuorateError
 from quorate.model.runs.trap import RunStatus
 
@@ -89,10 +89,14 @@ async def _show_work(client: Client, job: str, shown: ProgressDisplay, log: Live
 
 async def _show_changes(client: Client, job: str, shown: ProgressDisplay, settled: bool) -> JobView | None:
     view = None
+    has_advised = False
     views = client.watch(job)
     try:
         async for view in views:
             shown.show(view)
+            if view.awaited and not has_advised:  # a pipe shows no state, and the wait can take days
+                shown.note(f"{view.wait_line}; {advise_on_sleepers(view)}")
+                has_advised = True
             if view.settled or (view.ended and not settled):
                 break
     finally:

@@ -123,13 +123,14 @@ async def print_quote_of(client: Client, draft: Draft, share: int, details: bool
         render.say_field(
             "builds", f"{message}; it gets {math.ceil(sum(builds_ms) / 60_000)} minutes for that, at no charge"
         )
+    is_anonymous = "anonymous" in client.sender_facts()
     if output.json:
         facts = client.sender_facts() | (draft.origin.runtime_as_data() if draft.origin else {})
         render.say_json(asdict(found) | facts | ({"build_ms_max": sum(builds_ms)} if builds_ms else {}))
     elif details:
-        print_quote(found, as_friend=is_favour(draft), kind=draft.program.kind)
+        print_quote(found, as_friend=is_favour(draft), is_anonymous=is_anonymous, kind=draft.program.kind)
     else:
-        print_short_quote(found, as_friend=is_favour(draft))
+        print_short_quote(found, as_friend=is_favour(draft), is_anonymous=is_anonymous)
     error = refusal(found)
     if draft.segment and not (error or output.json):
         render.say_field("chain", SEGMENTS_ADD_UP)

@@ -1,7 +1,7 @@
 """The few lines that `run` and `submit` write to standard error, around the output of the program:
 
-    sealed   sales.py, sales.csv (340 kB); only the 4 providers that run it can read them
-    done     in 1.7 s; 4 of 4 agree; 0.13 credits; new file by_region.csv
+    sealed   sales.py, sales.csv (340 kB); only the 3 operators that run it can read them
+    done     in 1.7 s; 3 of 3 agree; 0.13 credits; new file by_region.csv
 
 There are never more than ten. Everything else is in `explain` and in the receipt.
 """
@@ -35,7 +35,6 @@ if TYPE_CHECKING:
 
 NAMES_MAX = 3
 NOTES_MAX = 4
-CONFIRMING_READERS = "the operators that run it, who are a majority of all in a dispute,"
 
 
 _held_notes: list[str] | None = None
@@ -101,6 +100,9 @@ def announce(draft: Draft, quote: Quote) -> None:
     if draft.tier.words.warning:
         render.note(draft.tier.words.warning)
     render.note_field("sealed" if draft.private else "public", sent_line(draft, seals_program=quote.seals_program))
+    if draft.private and draft.proof.is_check and quote.risk and quote.risk.operators > draft.proof.replicas:
+        further = f"up to all {quote.risk.operators} in a dispute, or if some are away"
+        render.note_field("", further if draft.demands.operators else f"{further}; --operators limits them")
     if quote.bond_fees_micro:
         render.note_field(
             "bond", f"costs {in_credits(quote.bond_fees_micro)} on top of the price, however the job ends"
@@ -109,10 +111,8 @@ def announce(draft: Draft, quote: Quote) -> None:
         (model,) = draft.dependencies or (draft.module,)
         size = render.file_size(len(model)) + (" of its middle" if draft.split else "")
         who = "the provider" if method_of(draft.proof).places == 1 else "the providers"
-        could_vote = method_of(draft.proof).is_checked_by_owner and not (draft.privacy or draft.buy)
-        hint = "; --proof quorum buys a vote, which costs more" if could_vote else ""
         state = "sealed, but" if quote.seals_program else "not sealed:"
-        render.note_field("model", f"{size}, {state} {who} can keep it{hint}")
+        render.note_field("model", f"{size}, {state} {who} can keep it")
     if draft.split:
         from quorate.client.split.wording import cut_line
 
@@ -171,14 +171,15 @@ def sent_line(draft: Draft, *, seals_program: bool = False) -> str:
     replicas = draft.proof.replicas
     places = method_of(draft.proof).places
     count = f"{replicas} or {places}" if places > replicas else str(replicas)
-    providers = "the provider that runs it" if places == 1 else f"the {count} providers that run it"
+    members = "operators" if draft.proof.is_check else "providers"
+    providers = "the provider that runs it" if places == 1 else f"the {count} {members} that run it"
     program = f"{_name_program(draft)}, " if seals_program and draft.model is None else ""  # a model has its own line
     line = f"{program}{_contents(draft)}{_data_sets(draft)}; {draft.tier.words.note.format(providers=providers)}"
     if method_of(draft.proof).is_proved:
         return f"{line}, and the proof shows them"
     if draft.seeks_quorum and replicas < SMALL_QUORUM.replicas:
         return f"{line}; the other providers run another engine, so these {replicas} must agree"
-    if draft.seeks_quorum and replicas < QUORUM.replicas:
+    if draft.seeks_quorum and replicas < QUORUM.replicas and not draft.proof.is_check:
         return f"{line}; only {replicas} providers fit, so all {replicas} must agree"
     return line
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import dataclasses
 import sys
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
@@ -110,9 +109,6 @@ def with_chosen_sender(work: Work, draft: Draft, options: JobOptions, output: Ou
 
 async def submitted(client: Client, draft: Draft, key: str, output: OutputOptions) -> tuple[str, Draft]:
     """Fit the draft to the network, announce it and submit it. Return the job id and the fitted draft."""
-    from quorate.client.drafting.defaults import SMALL_QUORUM
-    from quorate.client.user_text.user_warnings import print_warning
-
     if draft.buy and draft.buy.way == "reserved":
         from quorate.cli.jobs.preemptible import on_reserved
 
@@ -134,15 +130,9 @@ async def submitted(client: Client, draft: Draft, key: str, output: OutputOption
                 render.note_field("channel", why)
     print_held_notes()
     foreground.on_interruption("interrupted while submitting; quorate list shows whether the job was accepted")
-    replacements: list[str] = []
-    client.proposer.submitter.on_replacement = replacements.append
     with TransferDisplay(json=output.json) as display:
         client.report_uploads(display)
         job = await client.submit(draft, key)
-    client.proposer.submitter.on_replacement = print_warning
-    for line in replacements:
-        draft = dataclasses.replace(draft, proof=SMALL_QUORUM)
-        render.note_field("again", line)
     foreground.follow(job)
     if known and not output.json:
         render.note_field("again", f"this --key already belongs to job {render.short(job)}; no second job is started")

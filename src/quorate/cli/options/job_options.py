@@ -302,11 +302,11 @@ class JobOptions(TableOptions):
     """Encrypt nothing: everyone on the network can read the script, files, input and result. --proof stark needs
     this."""
     repeatable: Annotated[bool, Parameter(group=CHECKED), FOR_CONTAINERS] = False
-    """Let providers vote on a container's result. The clock and random numbers are fixed for programs that use
-    glibc."""
+    """Fix a container's clock and random numbers, as a check does, also with --here or --proof trust. That works for
+    programs that use glibc."""
     vote_on: Annotated[tuple[str, ...], Parameter(group=CHECKED), FOR_NAMED_VOTES] = ()
     """Vote only on the exit code and on the files that match this pattern, such as 'out/*.bam', for a container or a
-    native script. All other output comes from one provider, and is saved in unchecked-job-ID/. It implies --repeatable.
+    native script. All other output comes from one provider, and is saved in unchecked-job-ID/.
     Repeatable; put it before PROGRAM."""
     same_processor: Annotated[bool, Parameter(group=CHECKED), Scope(ONE_JOB | Mode.EACH)] = False
     """Use only providers whose processors are from one vendor, for a native script whose last digits depend on the

@@ -33,7 +33,7 @@ from quorate.client.script_variants import ScriptVariants
 from quorate.client.unset import UNSET, drop_unset
 from quorate.crypto.data_sealing import uses_of
 from quorate.crypto.digests import blob_digest
-from quorate.errors import ContradictoryOptions, Fix, InvalidField, Options, PolicyRefused
+from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused
 from quorate.execute.functions.task import function_program
 from quorate.execute.kinds import kind_of
 from quorate.market.slot_waits import TRANSFER_MS
@@ -41,7 +41,6 @@ from quorate.model import job as model
 from quorate.model.contracts.contract_call import CALL_OUTCOME
 from quorate.model.contracts.stark import PROVE_MS
 from quorate.model.demands import (
-    KNOWN_SEED,
     Demands,
     Proof,
     ProofMethod,
@@ -54,7 +53,7 @@ from quorate.model.job import JobLimits, demand_on_members
 from quorate.model.job_parts.job_labels import Cause, labels_of
 from quorate.model.job_parts.media_types import is_of_media, require_media
 from quorate.model.job_parts.resources import PLAIN, build_resources
-from quorate.model.program import BYTECODE, DEPENDENCIES_MAX, GIVEN, TIER_LIMITS, Program
+from quorate.model.program import BYTECODE, CONTAINER, DEPENDENCIES_MAX, GIVEN, TIER_LIMITS, Program
 from quorate.model.runs.large_files import LocalFile
 from quorate.model.runs.tensors import TENSORS
 from quorate.model.runs.workspace import RUN_INPUT, RunFile, Workspace
@@ -117,6 +116,7 @@ class Builder:
         self._usual: ResourceLimits | None = None  # the default limits of a model or a function
         self._tier: Literal["none", "light", "full"] = "none"
         self._proof = RequestedProof()
+        self._may_unpin = False
         self._timeouts: dict[str, int] = {}
         self._rest: dict[str, Any] = {}  # further fields of the `Draft`, by name
 
@@ -192,14 +192,14 @@ class Builder:
     def model(self, model: Source, given: Any, *, public: bool = False, one_in: int | None = None) -> Builder:
         """Run an ONNX model on one input. A private job encrypts the model too, from protocol 12 on.
 
-        By default, one provider runs it and this client spot-checks the result. With proof method `quorum` or `rerun`,
-        or with several replicas, providers vote instead.
+        By default it is checked like any job, for which providers run it in the native runtime. With `one_in` or the
+        proof method `spot`, one provider runs it, and this client spot-checks the result.
 
         Args:
             model: The bytes or the path of the ONNX file.
             given: The input: an array, a dict of arrays, a string, or the path or bytes of a .npy, .npz or text file.
             public: Do not encrypt the input, so that everyone on the network can read it. Default: False.
-            one_in: This client runs one in so many jobs again to check the provider; 0 means never. Default: 20.
+            one_in: Have one provider run it, and this client one in so many jobs again; 0 means never.
         """
         from quorate.client.drafting.models import model_start
 
@@ -222,6 +222,8 @@ class Builder:
         self, name: str, *arguments: str, data: bytes = b"", files: Mapping[str, bytes] = {}, public: bool = False
     ) -> Builder:
         """Call a function that providers have installed and sell by name.
+
+        It is checked like any job, unless its results differ between machines. Then it gets spot checks and a warning.
 
         Args:
             name: The name of the function.
@@ -262,6 +264,22 @@ class Builder:
         """Set the programs from which a container's fingerprint is computed. For internal use."""
         self._rest["named_choices"] = choices
         return self
+
+    def unpin_if_unchecked(self) -> Builder:
+        """Give a repeatable container the real clock and real random numbers if nobody is to compare its result.
+
+        For internal use.
+        """
+        self._may_unpin = True
+        return self
+
+    def _unpinned(self) -> Builder:
+        assert self._workspace is not None
+        other = copy.copy(self)
+        other._may_unpin, other._rest = False, dict(self._rest)
+        other._workspace = msgspec.structs.replace(self._workspace, seed=b"")
+        other.named_by(*_without_pins(self._rest["named_choices"]))
+        return other.any_program(*_without_pins(self._rest["choices"]))
 
     def workspace(self, workspace: Workspace, name: str = "") -> Builder:
         """Set the files, data sets and environment variables with which the program starts.
@@ -457,8 +475,8 @@ class Builder:
         return self
 
     def everyday(self, asked: NamedLimits) -> Builder:
-        """Apply the defaults of `quorate run`: three of four providers must agree, and a program with a workspace gets
-        generous limits apart from those in `asked`. `Client.fit` lowers them to what the network offers.
+        """Apply the defaults of `quorate run`: a program with a workspace gets generous limits apart from those in
+        `asked`. `Client.fit` lowers them to what the network offers.
 
         For internal use.
         """
@@ -845,6 +863,8 @@ class Builder:
         """
         if self._called is not None:
             return self._build_call(self._called)
+        if self._may_unpin and self._proof.for_way(self._rest.get("buy")).is_unchecked:
+            return self._unpinned().build()
         if self._module is None:
             raise InvalidField("the job has no program", field="wasm", fix="set a module with .wasm(bytes or path)")
         self._refuse_unused()
@@ -872,8 +892,12 @@ class Builder:
         if self._asked is not None:
             rest["hold"] = "named" if "budget_micro" in rest else "usual"
             rest.setdefault("budget_micro", self._asked.budget_micro(limits.fuel * given.elements))
-        asked_proof = self._proof.for_way(rest.get("buy")).for_model(self._model.one_in if self._model else None)
+        asked_proof = self._proof.for_way(rest.get("buy"))
+        if self._model:
+            asked_proof = asked_proof.for_model(self._model.one_in, rest)
         proof, left_open = asked_proof.decided(program, rest, is_everyday=self._asked is not None)
+        if left_open and self._asked is None:
+            rest["needs_fit"] = True
         if rest.get("lanes") and ("transfer_ms" in self._timeouts or "expires_in_ms" in rest):
             rest["lanes"] = rest["lanes"]._replace(has_named_clock=True)
         draft = Draft(
@@ -909,18 +933,9 @@ class Builder:
     def _model_vote(self, proof: Proof) -> ModelVote | None:
         if self._model is None or method_of(proof).places == 1:
             return None
-        if self._model.outline.is_random and KNOWN_SEED not in self._rest.get("demands", NO_DEMANDS).allow:
-            fix = Fix(
-                "omit ",
-                Options("proof"),
-                " and ",
-                Options("replication"),
-                ", or accept that with ",
-                Options(allow=[KNOWN_SEED]),
-            )
-            raise PolicyRefused("the model draws random numbers, and each vote would draw the same", fix=fix)
         has_named_clock = "transfer_ms" in self._timeouts or "expires_in_ms" in self._rest
-        return ModelVote(has_named_clock, 0 if self._limits or self._asked else NATIVE_MODEL_BYTES)
+        more_memory_bytes = 0 if self._limits or self._asked else NATIVE_MODEL_BYTES
+        return ModelVote(has_named_clock, more_memory_bytes, self._model.outline.is_random)
 
     def _open_limits(self) -> set[str]:
         if self._asked is None or self._limits is not None or self._tier != "none" or self._applied:
@@ -967,7 +982,7 @@ class Builder:
             return
         if (kind := self._program.kind if self._program else "wasm") != BYTECODE:
             raise unprovable(
-                f"a program of kind {kind}", "specify the function with .bytecode(), or choose proof quorum"
+                f"a program of kind {kind}", "specify the function with .bytecode(), or choose proof confirm"
             )
         if self._input and self._input.private:
             fix = "add public=True, or use quorate.proofs on your own machine to hide the arguments"
@@ -1076,6 +1091,11 @@ class Builder:
         clocks["transfer_ms"] += code_bytes // MIB * PREPARE_MS_PER_MIB
         clocks["transfer_ms"] += preparation_ms(program, module) if program else 0
         return Timeouts(**{name: Millis(value) for name, value in (clocks | self._timeouts).items()})
+
+
+def _without_pins(choices: Iterable[tuple[Program, bytes]]) -> list[tuple[Program, bytes]]:
+    plain = ((program, module) for program, module in choices if program.kind == CONTAINER)
+    return [(msgspec.structs.replace(program, profile="command"), module) for program, module in plain]
 
 
 def _defaults(timeouts: Timeouts) -> dict[str, Any]:

@@ -68,7 +68,7 @@ class AppliedFunction(NamedTuple):
                 f"{CLASSES[-1]:,} rows",
                 field="fuel" if fuel else "cycles",
                 limit=f"{CYCLES_MAX:,} cycles",
-                fix="use --proof quorum, or a lower --fuel if this run is short",
+                fix="use --proof confirm, or a lower --fuel if this run is short",
             )
         if len(self.input) > PROVED_INPUT_BYTES_MAX:
             limit = f"{PROVED_INPUT_BYTES_MAX:,} bytes with proof stark"
@@ -76,7 +76,7 @@ class AppliedFunction(NamedTuple):
                 f"the arguments have {len(self.input):,} bytes, which is too large to prove",
                 field="arguments",
                 limit=limit,
-                fix="choose --proof quorum",
+                fix="choose --proof confirm",
             )
 
 
@@ -114,7 +114,7 @@ def _arguments(function: FunctionSignature, given: CallValues) -> tuple[Argument
 def require_kind_with_proofs(path: Path, function: str) -> None:
     """Raise NotProvable, naming the file's kind, unless it is a contract or a module with a function to prove."""
     if path.is_dir() or path.suffix.lower() in (".go", ".rs"):
-        raise unprovable("source code in Go or Rust", "build a WebAssembly module from it, or choose --proof quorum")
+        raise unprovable("source code in Go or Rust", "build a WebAssembly module from it, or choose --proof confirm")
     if is_contract(path):
         return
     start = start_of(path, "program", len(WASM_MAGIC))

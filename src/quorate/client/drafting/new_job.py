@@ -34,7 +34,7 @@ class NewJob:
         data: Sequence[str | DataSet] = (),
         env: Mapping[str, str] | None = None,
         stdin: bytes = b"",
-        repeatable: bool = False,
+        repeatable: bool | None = None,
         vote_on: Sequence[str] = (),
         entrypoint: str | None = None,
         share_private_image: bool = False,
@@ -56,8 +56,9 @@ class NewJob:
             data: The data sets to read, from `Client.data` or by their names under `QUORATE_HOME`.
             env: Variables that add to or replace those of the image.
             stdin: The standard input.
-            repeatable: Whether several providers vote on the whole result. Default: one runs the job, unchecked.
-            vote_on: Patterns of the result files on which several providers vote, such as `["out/*.bam"]`.
+            repeatable: Whether the clock and random numbers are fixed, so that the result can be checked. With False,
+                one provider runs the job, unchecked. Default: True, unless you choose a single, unchecked run.
+            vote_on: Patterns of the only result files that providers must agree on, such as `["out/*.bam"]`.
             entrypoint: The program that gets `command`, or "" for none. Default: the image's entry point.
             share_private_image: Whether to use your registry login without first trying anonymously. A public job may
                 then publish an image that needs a login.
@@ -81,14 +82,15 @@ class NewJob:
             data=data,
             environment=env or {},
             inputs=(stdin,),
-            repeatable=repeatable,
+            repeatable=repeatable is not False,
             vote_on=vote_on,
             entrypoint=entrypoint,
             share_private_image=share_private_image,
             limits=NamedLimits(memory_bytes=memory_bytes, output_bytes=output_bytes, run_ms=run_ms),
             note=note,
         )
-        return builder_of(request).fit_on_submit()
+        builder = builder_of(request).fit_on_submit()
+        return builder.unpin_if_unchecked() if repeatable is None and not vote_on else builder
 
 
 def _require_lists(**given: object) -> None:

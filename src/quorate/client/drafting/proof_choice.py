@@ -28,7 +28,7 @@ CHECKED_BY_VOTE = ("trust", "rerun")
 """The methods that a quorum is at least as strong as."""
 
 
-def unprovable(what: str, fix: str = "choose --proof quorum") -> NotProvable:
+def unprovable(what: str, fix: str = "choose --proof confirm") -> NotProvable:
     limit = "a function of a contract, or an integer function of a module"
     return NotProvable(f"{what} cannot be run with proof stark", field="program", limit=limit, fix=fix)
 
@@ -46,20 +46,32 @@ class RequestedProof(NamedTuple):
     threshold: int = 0
     one_in: int | None = None
     place: Literal["", "here", "away"] = ""  # on the user's own node, or at providers
+    has_native_form: bool = False  # whether the program is a model that runs natively if its results are compared
 
     @property
     def is_proved(self) -> bool:
         return self.method is not None and METHODS[self.method].is_proved
+
+    @property
+    def is_unchecked(self) -> bool:
+        """Whether the user has asked for one run of a container, with which no other run is ever compared."""
+        if self.place == "here":
+            return True
+        return not METHODS[self.method].is_compared if self.method else self.replicas == 1
 
     def for_way(self, buy: Buy | None) -> RequestedProof:
         """Default to a single provider if the way of buying calls for that and the user chose no proof or replicas."""
         is_unset = self.replicas is None and self.method is None
         return self._replace(method=TRUST.method) if is_unset and is_of_one(buy) else self
 
-    def for_model(self, one_in: int | None) -> RequestedProof:
-        """Use a model's `one_in` for the proof if providers check each other. Raises ContradictoryOptions."""
-        name = self.method or (QUORUM.method if (self.replicas or 1) > 1 else None)
-        if one_in is None or name is None or name not in (CONFIRM.method, QUORUM.method, DEFAULT_FOR_ONE):
+    def for_model(self, one_in: int | None, rest: Mapping[str, Any]) -> RequestedProof:
+        """Have a model checked like any other program, unless the user has asked for one provider, or for spot checks
+        of `one_in` jobs. With a method in which providers check each other, that rate is the method's. Raises
+        ContradictoryOptions."""
+        if one_in is None:
+            return self._replace(has_native_form=self.replicas != 1 and _suits_check(rest))
+        name = self.method or (CONFIRM.method if (self.replicas or 1) > 1 else None)
+        if name is None or name not in (CONFIRM.method, QUORUM.method, DEFAULT_FOR_ONE):
             return self
         require_options(name, {"one_in": True})
         return self._replace(one_in=self.one_in or one_in)
@@ -67,7 +79,8 @@ class RequestedProof(NamedTuple):
     def decided(self, program: Program, rest: dict[str, Any], *, is_everyday: bool) -> tuple[Proof, tuple[str, ...]]:
         """Return the proof, and the settings that `Client.fit` may still change. May update `rest["model"].one_in`.
         `is_everyday` selects the defaults of `quorate run`."""
-        # Whether providers can vote on a sold function is only known from their offers.
+        # Whether the results of a sold function can be compared is only known from the offers.
+        is_everyday = is_everyday or (bool(program.function) and self.method is None and _suits_check(rest))
         is_unsure = is_everyday and bool(program.function) and self.replicas is None
         name = self.method if is_unsure else self._method_for(program)
         if self.place == "here":
@@ -128,14 +141,14 @@ class RequestedProof(NamedTuple):
 
     def _method_for(self, program: Program) -> ProofMethod | None:
         """Return the user's method. The default is `trust` if providers cannot vote on the program, or else None."""
-        differs = not kind_of(program).is_repeatable(program)
+        differs = not (self.has_native_form or kind_of(program).is_repeatable(program))
         return self.method or (TRUST.method if differs and self.replicas in (None, 1) else None)
 
     def _proof(self, name: ProofMethod | None, program: Program, rest: dict[str, Any]) -> Proof:
         """Build the proof. A lone provider gets spot checks if results are comparable, at the model's rate if any."""
         terms = rest.get("model")
-        is_unchecked = rest.get("privacy") or (terms and not terms.one_in)
-        if name == TRUST.method and not self.method and kind_of(program).compared(program) and not is_unchecked:
+        is_exempt = rest.get("privacy") or (terms and not terms.one_in)
+        if name == TRUST.method and not self.method and kind_of(program).compared(program) and not is_exempt:
             name = DEFAULT_IF_RESULTS_DIFFER
         if not (terms and name and METHODS[name].is_checked_by_owner):
             return choose_proof(name, self.replicas, self.threshold, self.one_in)

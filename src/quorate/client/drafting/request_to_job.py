@@ -189,7 +189,7 @@ def _refuse_container_options(request: RunRequest) -> None:
         raise InvalidField(
             "only a container needs --repeatable",
             field="repeatable",
-            fix="omit --repeatable: other programs are voted on without it",
+            fix="omit --repeatable: other programs always get fixed values",
         )
 
 

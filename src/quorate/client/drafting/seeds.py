@@ -35,7 +35,7 @@ def refuse_seed(request: RunRequest) -> None:
     if request.seed is None:
         return
     if request.container:
-        message = "a container gets the provider's own random numbers, unless it is repeatable"
+        message = "an unchecked container gets the provider's own random numbers, unless it is repeatable"
         raise InvalidField(message, field="seed", fix="add --repeatable, or omit this option")
     message = "this option applies only to scripts, containers and WASI programs"
     raise InvalidField(message, field="seed", fix="omit this option")

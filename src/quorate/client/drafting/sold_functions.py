@@ -77,7 +77,13 @@ def as_sold(draft: Draft, offers: Sequence[OfferLine], removed: Sequence[str]) -
             fix=f"use --proof {DEFAULT_IF_RESULTS_DIFFER}",
         )
     one_in = draft.proof.one_in if "one_in" in method.options else None
-    return dataclasses.replace(draft, proof=choose_proof(DEFAULT_IF_RESULTS_DIFFER, None, 0, one_in))
+    proof = choose_proof(DEFAULT_IF_RESULTS_DIFFER, None, 0, one_in)
+    if "proof" in draft.left_open:
+        _warn_once(
+            f"the results of {name} differ between machines, so one provider runs it, and this machine checks only one "
+            f"job in {proof.one_in}; the proof {proof.method} accepts that without this warning"
+        )
+    return dataclasses.replace(draft, proof=proof)
 
 
 def depends_on_build(draft: Draft) -> bool:

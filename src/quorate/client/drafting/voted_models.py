@@ -11,9 +11,10 @@ import msgspec
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import preparation_ms
 from quorate.client.results.array_elements import packed, with_workspace
-from quorate.errors import ContradictoryOptions
+from quorate.errors import ContradictoryOptions, Fix, Options, PolicyRefused
 from quorate.execute.functions.catalogue import wheel_lock
 from quorate.execute.native.program import native_program
+from quorate.model.demands import KNOWN_SEED
 from quorate.model.locks.wheel_lock import WheelLock
 from quorate.model.runs.tensors import Tensors
 from quorate.model.runs.workspace import PACKAGES, RUN_INPUT, RunFile, Workspace
@@ -24,7 +25,7 @@ WHEELS = ("cbor2", "numpy", "onnxruntime")
 
 
 def native_draft(draft: Draft) -> Draft:
-    """Return the draft as a native job that runs the model. Raises ContradictoryOptions or TooLarge."""
+    """Return the draft as a native job that runs the model. Raises a UserError."""
     vote = draft.vote
     assert vote is not None
     assert draft.model is not None
@@ -34,6 +35,10 @@ def native_draft(draft: Draft) -> Draft:
             f"{','.join(draft.privacy)}"
         )
         raise ContradictoryOptions(message, field="proof", fix="omit --proof and --replication")
+    if vote.is_random and KNOWN_SEED not in draft.demands.allow:
+        message = "the model draws random numbers, and to be compared, each of its jobs would have to draw the same"
+        alone = Fix("have one provider run it unchecked with ", Options(proof="trust"))
+        raise PolicyRefused(message, fix=Fix(alone, ", or accept that with ", Options(allow=[KNOWN_SEED])))
     pinned = wheel_lock("onnx").wheels  # providers that sell a model have these already
     program, lock = native_program(WheelLock(wheels=tuple(wheel for wheel in pinned if wheel.package in WHEELS)))
     more_ms = 0 if vote.has_named_clock else preparation_ms(program, lock)

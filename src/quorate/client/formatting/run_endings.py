@@ -107,7 +107,7 @@ def stopped(job: str) -> errors.JobStopped:
 
 def too_long() -> errors.ProofTooLong:
     message = "the run is too long to prove; you pay for the run, but not for the proof"
-    return errors.ProofTooLong(message, field="job", fix="prove a shorter run, or choose --proof quorum")
+    return errors.ProofTooLong(message, field="job", fix="prove a shorter run, or choose --proof confirm")
 
 
 def failed(view: JobView, caps: JobLimits, log: bytes = b"") -> errors.JobError | None:
@@ -242,6 +242,14 @@ def explain_lowered_fuel(error: errors.JobFailed, budget: str) -> None:
 def out_of_stack() -> errors.JobFailed:
     fix = "limit its recursion, or use a loop: no option increases the stack"
     return errors.JobFailed("the program ran out of stack", field="job", fix=fix)
+
+
+def advise_on_sleepers(view: JobView) -> str:
+    """Return the ways out for a job that waits for the operators in `view.awaited`."""
+    return (
+        f"wait, or run quorate cancel {view.job[:12]} and submit it again with --operators (three or more that are "
+        "online) or --allow thin-pool; if an operator has left for good, a governor can run quorate network remove"
+    )
 
 
 def more_time(view: RunTerms) -> str:

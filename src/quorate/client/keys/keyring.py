@@ -459,16 +459,6 @@ class Keyring:
         found = (decode(read_secret(path), Submitted) for path in sorted(folder.glob("*")))
         return [one.job for one in found if one.fingerprint == fingerprint]
 
-    def mark_withdrawal(self, key: str, job: JobId) -> None:
-        """Record that the client is about to cancel `job`, in order to submit another one under `key`."""
-        make_private_folder(folder := self._submitted_path(key).with_suffix(".withdrawn"))
-        (folder / job.hex()).touch(0o600)
-        sync_folder(folder)
-
-    def list_withdrawals(self, key: str) -> list[str]:
-        """Return the sorted hexadecimal ids of the jobs that `mark_withdrawal` has recorded for `key`."""
-        return sorted(path.name for path in self._submitted_path(key).with_suffix(".withdrawn").glob("*"))
-
     def data_names(self) -> list[str]:
         return sorted(path.stem for path in (self._folder / "data").glob("*.key") if _DATA_NAME.fullmatch(path.stem))
 

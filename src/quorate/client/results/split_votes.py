@@ -148,3 +148,5 @@ def _fixes(cause: LikelyCause, core: JobCore) -> Iterator[str | Options | Fix]:
 
         if not core.program.entry.endswith(MAKERS):
             yield Options(same_processor=True)
+    if kind_of(core.program).runs_image:
+        yield Fix("have one provider run it unchecked with ", Options(proof="trust"))

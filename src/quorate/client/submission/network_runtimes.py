@@ -31,6 +31,7 @@ from quorate.errors import (
     ContradictoryOptions,
     Fix,
     IdempotencyConflict,
+    Options,
     QuorateError,
     UserError,
     WorldError,
@@ -55,7 +56,7 @@ class NetworkRuntimes:
     async def chosen(self, draft: Draft, key: str = "") -> Draft:
         """Return the draft packed for the chosen runtime. If `key` already names a job, use that job's runtime."""
         if draft.vote:
-            return await self._voted_model(draft)
+            return await self._find_own_model(draft, key) or await self._voted_model(draft)
         if key and draft.lanes and (known := await asyncio.to_thread(self._find_submitted, draft, draft.lanes, key)):
             return known
         if not (lanes := unchosen_variants(draft)):
@@ -70,6 +71,17 @@ class NetworkRuntimes:
                     return own.chosen(packing)
         choice = RuntimeChoice(draft, lanes, RuntimeSupport(self._operators, prepare, method_of(draft.proof).places))
         return choice.chosen(await choice.packing())
+
+    async def _find_own_model(self, draft: Draft, key: str) -> Draft | None:
+        """Return the draft of a model job if the user's own node runs it, which needs no native runtime."""
+        plain = replace(draft, vote=None)
+        try:
+            if key and self._keyring.submitted(key, plain.fingerprint):
+                return plain
+        except IdempotencyConflict:  # the key may name the native job, although the node is free by now
+            return plain if draft.is_here else None
+        (placed,) = await self._submitter.placer.placed([plain])
+        return placed if placed.is_here else None
 
     async def _voted_model(self, draft: Draft) -> Draft:
         """Return the draft of a model job for the native runtime, which is required for a vote on its results.
@@ -89,7 +101,7 @@ class NetworkRuntimes:
                 f"runtime native for that: {error.message}"
             )
             raise ContradictoryOptions(
-                message, field="proof", fix=Fix.join(", or ", ("use --proof spot", error.advice))
+                message, field="proof", fix=Fix.join(", or ", (Fix("use ", Options(proof="spot")), error.advice))
             )
         return native
 

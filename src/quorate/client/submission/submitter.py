@@ -27,7 +27,7 @@ from quorate.api.error_codes import error_named
 from quorate.client import wall_clock
 from quorate.client.checks.draw_verifier import Drawn, DrawVerifier
 from quorate.client.draft import Draft, ModelTerms
-from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, QUORUM, SMALL_QUORUM
+from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO
 from quorate.client.hooks.job_hook import JobHook
 from quorate.client.keys.job_keys import KeyFinder
 from quorate.client.keys.keyring import POLICIES_FILE, KeptModel, Keyring, owner_folder
@@ -39,14 +39,12 @@ from quorate.client.submission.placement import Placer
 from quorate.client.submission.spot_checks import is_drawn
 from quorate.client.transport.api_client import ApiClient
 from quorate.client.transport.repetition import follows_loss, name_submitted_job
-from quorate.client.transport.response_checks import error_without_result, status_of
+from quorate.client.transport.response_checks import error_without_result
 from quorate.client.transport.upload_progress import UploadProgress
-from quorate.client.user_text.user_warnings import print_warning
 from quorate.crypto.digests import KEY_BYTES, blob_digest
 from quorate.crypto.sealing import sealed_bytes
 from quorate.crypto.vault import Vault
 from quorate.errors import (
-    CohortTooLarge,
     ContradictoryOptions,
     IdempotencyConflict,
     InvalidField,
@@ -86,7 +84,6 @@ UPLOAD_VALID_NS = 24 * 3_600 * 10**9
 """How long the client assumes that the node still has an uploaded program. The node deletes unused programs."""
 CLAIM_S = 60.0  # how long to wait for the lock on an idempotency key
 CLAIM_AGAIN_S = 0.02
-MATCH_POLL_S = 0.1
 
 MODULES_MAX = 256  # the most sealed modules whose digests and keys are cached
 
@@ -116,8 +113,6 @@ class Submitter:
         self._programs = ProgramSealer(parties)
         self.splits = OwnSplits(keyring.folder)
         self.upload_progress: DataProgress | None = None
-        self.on_replacement: Callable[[str], None] = print_warning
-        """Called with a message for the user when a job for four providers is replaced by a job for three."""
         self._uploaded: set[Digest] = set()
         self._uploading = asyncio.Lock()
         self._uploaded_since_ns = time.time_ns()
@@ -149,8 +144,6 @@ class Submitter:
             if job is None:
                 (draft,) = await self.placer.placed([draft])
                 job, draws = await self._send_one(draft, key)
-                if not (draws and draws.draws):
-                    job, draws = await self._replace_if_provider_lost(draft, job, key) or (job, draws)
         try:
             if draws and draws.draws:
                 await self._wrap(draws, {job})
@@ -162,57 +155,6 @@ class Submitter:
             name_submitted_job(error, job.hex())
             raise
         return job
-
-    async def _replace_if_provider_lost(self, draft: Draft, job: JobId, key: str) -> tuple[JobId, Draws | None] | None:
-        """Replace `job`, which was just submitted from `draft`, if it needs four providers and only three are left.
-
-        This applies only if the user chose no proof method, so that `Client.fit` would now choose three. The first job
-        is cancelled before any provider has it, so only one is paid for. The user's `key` then names the second job.
-
-        Return the second job and its draw, if that is known already. Return None if the first job is kept.
-        """
-        if not _may_shrink_quorum(draft):
-            return None
-        smaller = replace(draft, proof=SMALL_QUORUM)
-        if not await self._withdraw_for(job, smaller, key):
-            return None
-        self._fresh.pop(job, None)
-        if key:
-            self._keyring.doubt(key, job)
-        successor, draws = await self._send_one(smaller, key)
-        self.on_replacement(
-            f"only 3 of the 4 providers are left, so job {job.hex()[:12]} was withdrawn unpaid; job "
-            f"{successor.hex()[:12]} replaces it, and all 3 must agree"
-        )
-        return successor, draws
-
-    async def _withdraw_for(self, job: JobId, smaller: Draft, key: str) -> bool:
-        """Cancel `job` if too few providers can run it, but enough can run `smaller`. Return whether it ended unpaid.
-
-        The node has accepted the job, so a failed request must not hide its id from the caller. For example, a token
-        may lack the scope to read or cancel jobs, or a policy may demand four providers.
-        """
-        with contextlib.suppress(QuorateError):
-            if not await self._lacks_providers(job) or (await self.quote(smaller, 0)).error:
-                return False
-            if not await self._lacks_providers(job):  # a provider came back during the quote
-                return False
-            if key:  # after a crash, a retry must distinguish this cancellation from one by the user
-                self._keyring.mark_withdrawal(key, job)
-            cancelled = await self._api.ask(endpoints.cancel, JobName(job.hex()))
-            # A job that was assigned at the last moment may cost something, so it is not replaced.
-            return cancelled.ended and not cancelled.round
-        return False
-
-    async def _lacks_providers(self, job: JobId) -> bool:
-        """Wait for the node's first attempt to match `job`, and return whether it found too few providers."""
-        while True:
-            view = await status_of(self._api, job.hex())
-            if view.rounds_max or view.round:  # the job was matched
-                return False
-            if view.error or view.detail or view.ended:
-                return view.error == CohortTooLarge.__name__
-            await asyncio.sleep(MATCH_POLL_S)
 
     async def _send_one(self, draft: Draft, key: str) -> tuple[JobId, Draws | None]:
         try:
@@ -268,7 +210,7 @@ class Submitter:
             for batch in _batches(await self.placer.placed(drafts)):
                 if wrapping.done():
                     break
-                sent = await self._send_without_keys(batch)
+                sent = [JobId(job) for job in (await self._send_batch(batch, "")).jobs]
                 jobs.extend(sent)
                 waiting.put_nowait([job for job, draft in zip(sent, batch, strict=True) if _needs_wraps(draft)])
             waiting.put_nowait(None)
@@ -276,14 +218,6 @@ class Submitter:
         finally:
             wrapping.cancel()
             await asyncio.wait([wrapping])
-        return jobs
-
-    async def _send_without_keys(self, batch: Sequence[Draft]) -> list[JobId]:
-        """Send jobs without idempotency keys and return their ids. For a replaced job, return the new job's id."""
-        jobs = [JobId(job) for job in (await self._send_batch(batch, "")).jobs]
-        for position, draft in enumerate(batch):
-            if replaced := await self._replace_if_provider_lost(draft, jobs[position], ""):
-                jobs[position] = replaced[0]
         return jobs
 
     async def knows(self, draft: Draft, key: str) -> bool:
@@ -297,31 +231,21 @@ class Submitter:
         """
         fingerprint = draft.fingerprint
         if job := self._keyring.submitted(key, fingerprint):
-            if await self._is_current(key, job):
+            if await self._is_at_node(job):
                 return job
             self._keyring.doubt(key, job)
         for job in self._keyring.doubted(key, fingerprint):
-            if await self._is_current(key, job):
+            if await self._is_at_node(job):
                 self._keyring.remember(key, job, fingerprint)
                 return job
         return None
 
-    async def _is_current(self, key: str, job: JobId) -> bool:
-        """Return whether the node has `job`, and the client has not withdrawn it unpaid to replace it under `key`."""
+    async def _is_at_node(self, job: JobId) -> bool:
         try:
-            view = await self._api.ask(endpoints.status, JobName(job.hex()))
+            await self._api.ask(endpoints.status, JobName(job.hex()))
         except UnknownJob:
             return False
-        return not (view.state == "cancelled" and not view.round and job.hex() in self._keyring.list_withdrawals(key))
-
-    def _derive_node_key(self, key: str) -> str:
-        """Return the idempotency key that the node gets for the user's `key`.
-
-        The node binds a key to its first job, so a replacement job needs a new key. Every retry derives the same new
-        key, so that the node accepts only one replacement.
-        """
-        withdrawn = self._keyring.list_withdrawals(key) if key else []
-        return f"replacement-{len(withdrawn)}-{withdrawn[0]}" if withdrawn else key
+        return True
 
     async def quote(self, draft: Draft, colluders_per_mille: int) -> Quote:
         if not 0 <= colluders_per_mille <= 1000:
@@ -415,7 +339,6 @@ class Submitter:
 
     async def _send_batch(self, drafts: Sequence[Draft], key: str, wait_ms: int = 0) -> Accepted:
         """Seal, sign and send jobs."""
-        node_key = self._derive_node_key(key)
         for draft in drafts:
             if draft.copies:  # as one job, it would be unchecked
                 fix = "use quorate.job or the command line, which run its copies, or choose another proof"
@@ -443,7 +366,7 @@ class Submitter:
             signed, stamp = self._draw_verifier.sign_jobs([(job.job_id, job.body) for job in sealed])
             submission = Submission(
                 orders=tuple(
-                    Order(job=job, key=node_key, name=draft.listed_name, kept=made.kept, wrap=wrap)
+                    Order(job=job, key=key, name=draft.listed_name, kept=made.kept, wrap=wrap)
                     for job, draft, made, wrap in zip(signed, drafts, sealed, wraps, strict=True)
                 ),
                 stamps=(stamp,),
@@ -708,12 +631,6 @@ def _needs_wraps(draft: Draft) -> bool:
 def _draw_wait_ms(draft: Draft) -> int:
     """Return how long the node may delay its response to a submission, so that the response includes the draw."""
     return DRAW_WAIT_MS if _needs_wraps(draft) else 0
-
-
-def _may_shrink_quorum(draft: Draft) -> bool:
-    """Return whether the client itself chose four replicas, and a replacement job would spend nothing twice, as a
-    second job on a split model would spend its privacy budget again."""
-    return draft.seeks_quorum and draft.proof == QUORUM and not (draft.call or draft.split or draft.tier.is_joint)
 
 
 def _batches(drafts: Sequence[Draft]) -> Iterator[Sequence[Draft]]:

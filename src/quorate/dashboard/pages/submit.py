@@ -46,6 +46,7 @@ def priced(fitted: Fitted) -> tuple[Headline, dict[str, object]]:
     draft, found = fitted
     return price_headline(draft, _cost(found)), {
         "quote": found,
+        "is_check": draft.proof.is_check,
         "most": _cost(found),
         "key": secrets.token_hex(16),
     }
@@ -74,7 +75,9 @@ def as_agreed(request: PageRequest, fitted: Fitted) -> Draft:
     if _cost(found) > agreed:
         text = f"the job's price has risen to {money(_cost(found))}"
         raise UnaffordableJob(text, field="price", limit=money(agreed), fix="get a new quote")
-    return replace(draft, budget_micro=MicroCredits(max(1, found.escrow_micro - found.bond_micro)))
+    # The escrow of a check grows in a dispute, up to the quoted price.
+    budget_micro = max(1, found.escrow_micro - found.bond_micro, _cost(found) * draft.proof.is_check)
+    return replace(draft, budget_micro=MicroCredits(budget_micro), spare_micro=0)
 
 
 def _cost(found: Quote) -> int:

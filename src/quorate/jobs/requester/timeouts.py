@@ -75,7 +75,7 @@ ADVICE = {
     "TransferTimeout": "increase --transfer-seconds (transfer_ms), or submit the job again when providers are free",
     "RunTimeout": "increase --run-seconds (run_ms)",
     "VerifyTimeout": "increase --verify-seconds (verify_ms)",
-    "ProofTooLong": "prove a shorter run, or choose --proof quorum",
+    "ProofTooLong": "prove a shorter run, or choose --proof confirm",
     "JobFailed": "run quorate explain to see why",
     "SessionFailed": "run the job again; quorate shares blame shows who lied",
     "JobStopped": "let the program call quorate.save, or use --buy now",

@@ -43,7 +43,7 @@ class Stark(Method):
                 f"proof stark can only prove pure bytecode functions, but this is a {program.kind} program of profile "
                 f"{program.profile}"
             )
-            raise NotProvable(message, field="proof", fix="choose --proof quorum")
+            raise NotProvable(message, field="proof", fix="choose --proof confirm")
         if core.privacy_level != "public" or core.privacy:
             message = (
                 "proof stark publishes the arguments, so it cannot be used with privacy "
@@ -62,7 +62,7 @@ class Stark(Method):
                 message,
                 field="fuel",
                 limit=limit,
-                fix=Fix("lower ", Options("fuel"), ", or choose ", Options(proof="quorum")),
+                fix=Fix("lower ", Options("fuel"), ", or choose ", Options(proof="confirm")),
             )
 
     def odds(self, pool: int, colluders: int, rounds: int) -> Odds:

@@ -54,7 +54,7 @@ def run_builder(step: Step, program: bytes, inputs: Mapping[str, bytes], wheels:
     else:
         builder.public_input(inputs.get(STDIN, b""))
     limits = AskedLimits(memory_bytes=step.memory_bytes, fuel=step.fuel)
-    return builder.arguments(*step.arguments).everyday(limits).proof("quorum").away()
+    return builder.arguments(*step.arguments).everyday(limits).proof("confirm").away()
 
 
 def step_arguments(step: Step, event: Event, outputs: Outputs) -> list[int | bytes]:

@@ -46,8 +46,8 @@ policy = "witness"
 version = 1
 
 [[rule]]
-name = "four providers vote on each step"
-allow = "job.replicas >= 4"
+name = "three operators agree on each step"
+allow = "job.replicas >= 3"
 """
 TRUST_LINES = ("What you still trust", "- ", "  ")  # the beginnings of the lines of `verify` that the demo omits
 PAUSE_S, STOP_S = 0.2, 5

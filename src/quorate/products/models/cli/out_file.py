@@ -57,7 +57,7 @@ class OutFile:
                 self._encoder.close()
             except (ValueError, EOFError, wave.Error):
                 raise MalformedBytes(
-                    "the result is not a valid WAV file", field="result", fix="run the job again with --proof quorum"
+                    "the result is not a valid WAV file", field="result", fix="run the job again with --proof confirm"
                 ) from None
             parts = [self._encoder.take()]
         write_whole(self.path, parts, secret=True)

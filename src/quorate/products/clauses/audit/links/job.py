@@ -15,6 +15,7 @@ from quorate.execute.native.program import native_program
 from quorate.execute.runtimes.published import runtime_of
 from quorate.execute.wasm.import_policy import ENTRY_DEFAULT
 from quorate.model.contracts.contract_call import CALL_OUTCOME
+from quorate.model.demands import THIN_POOL
 from quorate.model.job import JobCore
 from quorate.model.job_parts.job_labels import Cause, JobLabels
 from quorate.model.network import Checkpoint
@@ -96,8 +97,10 @@ def _check_method(step: Step, parsed: ParsedReceipt) -> None:
     if step.kind == "proved":
         require(is_named, f"the clause requires the proof method {step.proof}")
     elif step.kind != "call":
-        is_quorum = is_named and method.least >= AGREEING_MIN
+        # A clause's `quorum` names no way to choose those who agree, so a check meets it too.
+        is_quorum = (is_named or parsed.agreement.proof.is_check) and method.least >= AGREEING_MIN
         require(is_quorum, f"the clause requires a {step.proof} in which {AGREEING_MIN} or more agree")
+        require(THIN_POOL not in parsed.job.core.demands.allow, f"the job allows {THIN_POOL}, but a clause does not")
     elif not step.accepts_contract(parsed.agreement.proof):
         protocols = (decode(one.body, Checkpoint).protocol for one in parsed.receipt.escrow.checkpoints)
         is_earlier = not any(RULES[protocol].clauses_name_trust for protocol in protocols)

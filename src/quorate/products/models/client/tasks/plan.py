@@ -61,7 +61,7 @@ class Plan:
             parts = SpooledParts(joined)
             return parts if parts.size_bytes > MEMORY_BYTES_MAX else tuple(parts)
         except (ValueError, EOFError, RuntimeError, wave.Error):
-            fix = "run the job again with --proof quorum, or with other --operators"
+            fix = "run the job again with --proof confirm, or with other --operators"
             raise MalformedBytes(
                 f"the result is not a valid output of {self.model.name}", field="result", fix=fix
             ) from None
