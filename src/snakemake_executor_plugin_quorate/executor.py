@@ -6,7 +6,7 @@ import contextlib
 import os
 import shutil
 from concurrent.futures import ThreadPoolExecutor
-from functools import cached_property, partial
+from functools import cached_property
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -18,10 +18,11 @@ from snakemake_interface_executor_plugins.settings import SharedFSUsage
 
 import quorate
 from quorate import errors
-from quorate.verify.confirmation.state import CONFIRM, COPIES_MAX, COPIES_MIN
+from quorate.model.job_listing import is_copy
+from quorate.verify.methods import CHECK
+from quorate.verify.methods.confirm import COPIES_MIN
 from snakemake_executor_plugin_quorate import results
 from snakemake_executor_plugin_quorate.commands import read_script
-from snakemake_executor_plugin_quorate.confirming_runner import ConfirmingRunner, Copies, describe_offer
 from snakemake_executor_plugin_quorate.images import load_image_records
 from snakemake_executor_plugin_quorate.records import Records
 from snakemake_executor_plugin_quorate.refusals import is_below, join_some, list_unchecked_logs, require_servable
@@ -72,8 +73,7 @@ class Executor(AbstractExecutor):
 
     @cached_property
     def _runner(self) -> Runner:
-        kind = ConfirmingRunner if self._settings.proof == CONFIRM else Runner
-        return kind(quorate.connect(), self._settings, self._say)
+        return Runner(quorate.connect(), self._settings, self._say)
 
     def _say(self, note: str, topic: str = "") -> None:
         """Print a note, unless it or another on its topic has been printed."""
@@ -97,12 +97,10 @@ class Executor(AbstractExecutor):
             raise WorkflowError("Quorate saves all results on this machine; fix: omit --shared-fs-usage")
         if not settings.budget > 0:
             raise WorkflowError("--quorate-budget is not above zero; fix: pass an amount of credits, such as 50")
-        if settings.replication is not None and settings.proof != CONFIRM:
-            raise WorkflowError("--quorate-replication counts confirmed copies; fix: add --quorate-proof confirm")
-        if settings.replication is not None and not COPIES_MIN <= settings.replication <= COPIES_MAX:
-            raise WorkflowError(f"--quorate-replication is out of range; fix: pass {COPIES_MIN} to {COPIES_MAX}")
-        if settings.accept_smaller_pool and settings.proof == CONFIRM:
-            raise WorkflowError("a confirmation keeps its operators; fix: omit --quorate-accept-smaller-pool")
+        if settings.replication is not None and settings.proof != CHECK:
+            raise WorkflowError("--quorate-replication does not apply to a vote; fix: omit --quorate-proof")
+        if settings.replication is not None and settings.replication < COPIES_MIN:
+            raise WorkflowError(f"--quorate-replication is out of range; fix: pass at least {COPIES_MIN}")
         for name in sorted({*settings.local, *settings.unchecked} - {rule.name for rule in self.workflow.rules}):
             raise WorkflowError(f"the workflow has no rule {name}; fix: pass a name that --list-rules prints")
         for path in settings.files:
@@ -113,36 +111,24 @@ class Executor(AbstractExecutor):
         """Refuse all rules that cannot run, and say who can read the files, before anything is paid."""
         steps: dict[tuple[str, str], Step] = {}
         refusals: dict[str, str] = {}
-        voted: list[Step] = []
         for job in self.dag.needrun_jobs():
             if job.is_local:
                 continue
             try:
                 require_servable(job)
                 step = outline_step(job, self._settings)
-                voted += [step] if step.is_voted else []
                 if steps.setdefault((step.rule, step.image), step) is step and not job.is_shell:
                     read_script(job)
             except WorkflowError as error:
                 refusals.setdefault(job.name, str(error))
         if refusals:
             raise WorkflowError("\n".join(sorted(refusals.values())))
-        quotes = []
         for step in steps.values():
             self._say_notes(step)
             try:
-                _, quote = self._runner.quote(step)
-                self._runner.pool.observe_first_quote(quote)
+                self._runner.quote(step)
             except quorate.QuorateError as error:
                 raise WorkflowError(f"rule {step.rule} cannot start: {_translate(error)}") from None
-            quotes += [quote] if step.is_voted else []
-        try:
-            if quotes and isinstance(self._runner, ConfirmingRunner):
-                self._runner.begin(quotes, voted)
-            elif quotes:
-                self._say(describe_offer(self._runner.compute, quotes))
-        except quorate.QuorateError as error:
-            raise WorkflowError(f"the workflow cannot start: {_translate(error)}") from None
 
     def run_job(self, job: Any) -> None:
         info = SubmittedJobInfo(job)
@@ -185,15 +171,8 @@ class Executor(AbstractExecutor):
 
     def _run_step(self, runner: Runner, step: Step, is_unchecked: bool) -> Saved:
         """Run the step and save what it returns."""
-        save = partial(self._save, runner, step, is_unchecked)
-        if step.is_voted and isinstance(runner, ConfirmingRunner):
-            return runner.confirm(step, save)
-        return save(runner.run(step), None)
-
-    def _save(
-        self, runner: Runner, step: Step, is_unchecked: bool, view: quorate.JobView, copies: Copies | None
-    ) -> Saved:
-        """Save the result of a job, which may be one of the `copies` that have confirmed the step."""
+        view = runner.run(step)
+        is_old_copy = is_copy(view.name, view.proof)
         compute = runner.compute
         result = results.fetch_result(compute, view)
         receipt = results.save_receipt(compute, step, view.job)
@@ -209,7 +188,7 @@ class Executor(AbstractExecutor):
             for path in step.outputs:
                 if is_unchecked:
                     self._unchecked.put(path, step.rule)
-            if copies:
+            if is_old_copy:
                 # One provider has listed the chunks of the data set. Saving the outputs compares them with the
                 # confirmed digests, provided that the node has them all by then, and no earlier download is continued.
                 shutil.rmtree(locate_work(step) / result.job, ignore_errors=True)
@@ -221,20 +200,19 @@ class Executor(AbstractExecutor):
         for path in step.outputs:
             if not is_unchecked:
                 self._unchecked.remove(path)
-        check = copies.check if copies else view.vote_line if step.is_voted else "1 provider, unchecked"
+        check = view.vote_line if step.is_voted else "1 provider, unchecked"
+        if is_old_copy:
+            check = "one of the copies that agreed under an earlier release"
         if step.is_voted and is_unchecked:
             check = f"unchecked, because an input is; {check}"
-        for job in [claim.job for claim in copies.agreeing] if copies else [view.job]:
-            results.list_receipt(step, results.locate_receipt(step, job), check)
-        for claim in copies.others if copies else ():
-            results.list_receipt(step, results.locate_receipt(step, claim.job), f"not counted: by {claim.operator}")
+        results.list_receipt(step, receipt, check)
         self.logger.info(f"quorate: rule {step.rule}: {check}; {receipt}")
         if undeclared := results.list_undeclared(step, result):
             self._say(f"rule {step.rule} does not declare {join_some(undeclared)}, so that is not kept")
         # After a failure, the remarks would be about this plugin's own links, which only a complete script removes.
         for remark in printed.remarks:
             self._say(f"rule {step.rule}: {remark}", topic=f"{remark.kind} in {step.rule}")
-        return Saved(step, view.program, data_sets if copies else self._keep_large_files(runner, step, result))
+        return Saved(step, view.program, data_sets if is_old_copy else self._keep_large_files(runner, step, result))
 
     def _keep_large_files(self, runner: Runner, step: Step, result: quorate.Result) -> dict[str, list[str]]:
         """Make a data set of the result's large files. If that fails, later steps upload them instead."""
@@ -303,7 +281,7 @@ class Executor(AbstractExecutor):
         self._pool.shutdown()
         if "_runner" in vars(self):
             self._remove_unneeded_data()
-            self._runner.close(is_complete=not (self._runner.stopping.is_set() or any(self.dag.needrun_jobs())))
+            self._runner.compute.close()
             if not self._runner.stopping.is_set():
                 self._say(f"the jobs cost {self._runner.paid_micro / MICRO:.4f} credits; see {results.RECEIPTS}/")
         self._report_unchecked()

@@ -7,20 +7,34 @@ import math
 import os
 import re
 import secrets
+import shutil
 import threading
 import time
 from collections.abc import Callable, Collection
 from dataclasses import replace
 from pathlib import Path
-from typing import TypeVar
+from typing import TypeVar, cast
 
 import quorate
 from quorate import errors
+from quorate.client.batches import old_copies
+from quorate.client.batches.records import Batch
+from quorate.client.batches.terms import (
+    compute_most_micro,
+    describe_awaited,
+    describe_odds,
+    describe_outvoted,
+    describe_readers,
+    limit_price,
+)
+from quorate.client.drafting.defaults import Fitted
+from quorate.client.functions.pacer import may_draw_again
+from quorate.client.keys.keyring import keyring_of
+from quorate.home.config import home_folder
+from quorate.model.demands import THIN_POOL, ProofMethod
 from quorate.model.protocols import awaits_upgrade
-from quorate.verify.confirmation.state import CONFIRM, SEQUENCE_COPIES
-from quorate.verify.patient_odds import REDRAWS_MAX
+from quorate.verify.methods import CHECK
 from snakemake_executor_plugin_quorate.metadata import METADATA_SCRIPT, write_metadata_script
-from snakemake_executor_plugin_quorate.quoted_pool import QuotedPool, ThinPoolError
 from snakemake_executor_plugin_quorate.records import STATE_DIRECTORY, Records
 from snakemake_executor_plugin_quorate.settings import ExecutorSettings
 from snakemake_executor_plugin_quorate.steps import Step, stamp_file
@@ -39,11 +53,11 @@ WHAT_DIFFERS = (
     "do, is not kept, and statically linked programs may see wrong dates"
 )
 ACCEPT_SMALLER_POOL = "to go on with worse odds, run Snakemake again with --quorate-accept-smaller-pool"
+OLD_COPIES = STATE_DIRECTORY / "confirmation"
 WAITS_FOR_CREDITS = "some jobs wait for credits, because each running job holds the most that it can cost"
 _EARLIER_SCRIPT = re.compile(
     rb"(?s)set -e\nlink\(\) .*?>\.quorate-step/executables\n((if_occupied )?rm -rf -- [^\n]*\n)*"
 )
-LOST_PROVIDERS = ("TransferTimeout", "VerifyTimeout", "JobRejected", "MatchTimeout")
 
 
 def locate_work(step: Step) -> Path:
@@ -74,21 +88,35 @@ class Runner:
     run does not pay again. `data` has the stamps of the local files that each data set can stand in for.
     """
 
-    thin_pool_fix = ACCEPT_SMALLER_POOL
-
     def __init__(self, compute: quorate.Quorate, settings: ExecutorSettings, say: Callable[[str], None]) -> None:
         self.compute = compute
         self.jobs = Records("jobs")
         self.data = Records("data")
         self.stopping = threading.Event()
         self.paid_micro = 0
-        self.copies = (settings.replication or SEQUENCE_COPIES) if settings.proof == CONFIRM else 0
-        self.pool = QuotedPool(compute, say, accepts_smaller=settings.accept_smaller_pool)
         self._settings = settings
         self._say = say
         self._held_micro: dict[str, int] = {}
         self._money = threading.Lock()
         self._submitting = threading.Lock()
+        self._quoted_pools: set[int] = set()
+        if OLD_COPIES.exists():
+            self._adopt_copies(Batch(OLD_COPIES))
+
+    def _adopt_copies(self, batch: Batch) -> None:
+        """Give each step one of the copies on which release 0.8.0 has found agreement, and forget all others."""
+        if old_copies.has_copies(batch):
+            while not (verdicts := old_copies.read_verdicts(batch)).is_complete:
+                self.compute.providers()  # raises the error of a node that cannot be reached
+                self._say("the workflow waits for the copies that an earlier release has started")
+                time.sleep(POLL_S)
+            for name, record in self.jobs.copy().items():
+                if claim := verdicts.agreed.get(record["key"]):
+                    self.jobs.put(name, record | {"job": claim.job})
+        for name in keyring_of(home_folder()).data_names():
+            if any(name.startswith(f"snakemake-{one['key'][:12]}-input") for one in self.jobs.copy().values()):
+                self.compute.remove_data(name)
+        shutil.rmtree(OLD_COPIES, ignore_errors=True)
 
     def quote(self, step: Step, budget_micro: int | None = None) -> tuple[quorate.Draft, quorate.Quote]:
         """Build the step's job, and tell the user who can read its files. Raises QuorateError if it cannot start."""
@@ -96,9 +124,13 @@ class Runner:
         draft, quote = self._once_upgraded(lambda: self.compute.fit(built))
         if quote.error:
             raise getattr(errors, quote.error, errors.JobFailed)(quote.detail)
-        # The quote of a copy knows only of its one provider.
-        for sentence in (WHAT_IS_SENT, *(() if draft.copies else quote.who_sees), WHAT_DIFFERS):
+        for sentence in (WHAT_IS_SENT, *quote.who_sees, WHAT_DIFFERS):
             self._say(sentence)
+        # The odds change a little with every job, so they are printed once for each size of the pool.
+        if step.is_voted and quote.risk and quote.risk.operators not in self._quoted_pools:
+            self._quoted_pools.add(quote.risk.operators)
+            self._say(describe_readers(quote, draft))
+            self._say(describe_odds(quote, draft))
         return draft, quote
 
     def _once_upgraded(self, work: Callable[[], T]) -> T:
@@ -155,8 +187,12 @@ class Runner:
             note=self._say,
         )
         builder.name(step.rule).resources(cpu_cores=step.threads, storage_bytes=step.disk_bytes)
-        if self.copies and step.is_voted:
-            builder.proof(CONFIRM).replication(self.copies)
+        settings = self._settings
+        builder.proof(cast("ProofMethod", settings.proof if step.is_voted else "trust"))
+        if step.is_voted and settings.replication:
+            builder.replication(settings.replication)
+        if step.is_voted and settings.accept_smaller_pool and settings.proof == CHECK:
+            builder.allow(THIN_POOL)
         if budget_micro is not None:
             builder.budget(budget_micro)
         return builder.build()
@@ -183,11 +219,12 @@ class Runner:
         while True:
             job = job or self._submit_when_possible(step, digest)
             view = self._wait(job)
+            for line in describe_outvoted(view):
+                self._say(line)
             if view.has_result:
                 return view
             self.jobs.remove(step.name)
-            # A split vote is not repeated: it is paid for, and each repeat would be another chance for colluders.
-            if view.error not in LOST_PROVIDERS or view.has_split_vote or redraws == REDRAWS_MAX:
+            if not may_draw_again(view, redraws):
                 return view
             self._say(f"job {job[:12]} of rule {step.rule} has lost its providers, so another job replaces it")
             redraws += 1
@@ -226,10 +263,6 @@ class Runner:
                 # One step at a time, so that each sees the credits that the earlier ones hold.
                 with self._submitting:
                     return self._once_upgraded(lambda: self._submit(step, digest))
-            except ThinPoolError as error:
-                self._say(f"jobs wait, because {error}; {self.thin_pool_fix}")
-                self.stopping.wait(SHORTAGE_POLL_S)
-                deadline = time.monotonic() + SHORTAGE_S_MAX  # like a batch, this wait has no limit
             except (errors.CohortTooLarge, errors.MatchTimeout, errors.NoNetwork, errors.QueueFull) as error:
                 if time.monotonic() > deadline:
                     raise
@@ -237,8 +270,7 @@ class Runner:
                 self.stopping.wait(SHORTAGE_POLL_S)
 
     def _submit(self, step: Step, digest: str) -> str:
-        draft, quote = self._quote_within_budget(step)
-        self.pool.require_quoted_odds(quote)
+        draft, held_micro = self._fit_within_budget(step)
         record = self.jobs.get(step.name)
         # After a kill during the submission, the same key finds the job that the node may have accepted.
         key = record["key"] if record and record["digest"] == digest else secrets.token_hex(16)
@@ -249,22 +281,26 @@ class Runner:
             self.jobs.remove(step.name)
             raise
         with self._money:
-            self._held_micro[job] = quote.escrow_micro
+            self._held_micro[job] = held_micro
         self.jobs.put(step.name, {"digest": digest, "key": key, "job": job})
         return job
 
-    def _quote_within_budget(self, step: Step) -> tuple[quorate.Draft, quorate.Quote]:
-        """Wait until the budget and the balance cover the job. Only a job that runs alone gets less than its usual
-        limit of processor time, because less might make it fail."""
+    def _fit_within_budget(self, step: Step) -> tuple[quorate.Draft, int]:
+        """Wait until the budget and the balance cover the job, and return it with the most that it can cost. Only a job
+        that runs alone gets less than its usual limit of processor time, because less might make it fail."""
         while not self.stopping.is_set():
             left_micro, others = self._find_rest()
             draft, quote = self.quote(step)
-            if quote.escrow_micro <= left_micro and not (others and draft.hold == "shrunk"):
-                return draft, quote
+            most_micro = compute_most_micro(Fitted(draft, quote)) if draft.proof.is_check else quote.escrow_micro
+            if most_micro <= left_micro and not (others and draft.hold == "shrunk"):
+                return limit_price(draft, most_micro), most_micro
             if not others:
-                return self._quote_with_rest(step, max(1, math.floor(left_micro)))
+                rest_micro = max(1, math.floor(left_micro))
+                if quote.escrow_micro > left_micro:
+                    draft, quote = self._quote_with_rest(step, rest_micro)
+                return limit_price(draft, rest_micro), rest_micro if draft.proof.is_check else quote.escrow_micro
             self._say(WAITS_FOR_CREDITS)
-            while self._find_rest()[1] >= others and not self._pause():
+            while self._find_rest()[1] >= others and not self.stopping.wait(POLL_S):
                 pass
         raise errors.Interrupted("Snakemake is stopping")
 
@@ -273,10 +309,6 @@ class Runner:
         with self._money:
             held_micro = sum(self._held_micro.values())
             return self._settings.budget * MICRO - self.paid_micro - held_micro, len(self._held_micro)
-
-    def _pause(self) -> bool:
-        """Give the running jobs time to end, and return whether Snakemake is stopping."""
-        return self.stopping.wait(POLL_S)
 
     def _quote_with_rest(self, step: Step, left_micro: int) -> tuple[quorate.Draft, quorate.Quote]:
         with contextlib.suppress(errors.UnaffordableJob):
@@ -313,8 +345,6 @@ class Runner:
         except errors.WorldError as error:
             if error.field != "timeout":
                 raise
-            return None
-
-    def close(self, *, is_complete: bool) -> None:
-        """End this run of Snakemake, which `is_complete` if all its jobs have succeeded."""
-        self.compute.close()
+        if awaited := describe_awaited([self.compute.status(job)]):
+            self._say(f"steps wait for {awaited}; {ACCEPT_SMALLER_POOL}")
+        return None

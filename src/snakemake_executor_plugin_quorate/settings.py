@@ -29,19 +29,19 @@ class ExecutorSettings(ExecutorSettingsBase):
         default=math.inf, metadata={"help": "The most that all jobs of this command may cost together, in credits."}
     )
     proof: str = field(
-        default="quorum",
+        default="confirm",
         metadata={
-            "help": "How steps are checked: by a vote (quorum), or by copies that are drawn later (confirm).",
+            "help": "How steps are checked: by operators that are drawn later (confirm), or by a vote (quorum).",
             "choices": ["quorum", "confirm"],
         },
     )
     replication: Optional[int] = field(  # noqa: UP045 (Snakemake understands no other form)
         default=None,
-        metadata={"help": "With --quorate-proof confirm, how many operators must give the same result. Default: 3."},
+        metadata={"help": "How many operators must at least give the same result. Default: 3."},
     )
     accept_smaller_pool: bool = field(
         default=False,
-        metadata={"help": "Start jobs even while over a third of the operators is offline, which helps colluders."},
+        metadata={"help": "Accept a result on which over a third of the operators agree, which helps colluders."},
     )
     files: list[str] = field(
         default_factory=list,
@@ -54,6 +54,6 @@ class ExecutorSettings(ExecutorSettingsBase):
     unchecked: list[str] = field(
         default_factory=list,
         metadata=_describe_list(
-            "RULE", "Rules to run at one provider, without a vote. Their outputs and all that follows are unchecked."
+            "RULE", "Rules to run at one provider, without a check. Their outputs and all that follows are unchecked."
         ),
     )

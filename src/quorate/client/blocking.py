@@ -132,7 +132,6 @@ class Quorate(BlockingNamespaces[Client]):
     wait_all = blocking(Client.wait_all)
     poll = blocking(Client.poll)
     unfinished = blocking(Client.unfinished)
-    report_outvoted = blocking(Client.report_outvoted)
     result = blocking(Client.result)
     logs = blocking(Client.logs)
     element_logs = blocking(Client.element_logs)

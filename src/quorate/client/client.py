@@ -39,7 +39,7 @@ from quorate.api.endpoints import (
     operations,
     require_job_id,
 )
-from quorate.api.endpoints.jobs import AGREEING_JOBS_MAX, release_result
+from quorate.api.endpoints.jobs import release_result
 from quorate.client import wall_clock
 from quorate.client.checks.draw_verifier import DrawVerifier
 from quorate.client.data.source_changes import find_current_set
@@ -734,11 +734,6 @@ class Client(ProductNamespaces):
             return ()
         request = Await(jobs=tuple(map(_id, jobs)), wait_ms=int(1000 * wait_s), final=True, results=False)
         return (await self._poll_jobs(request)).jobs
-
-    async def report_outvoted(self, wrong_job: str, right_jobs: Sequence[str]) -> None:
-        """Tell the node that the copies `right_jobs` have outvoted the copy `wrong_job`. For internal use."""
-        agreeing = ",".join(right_jobs[:AGREEING_JOBS_MAX])
-        await self.api.ask(endpoints.spot_checked, endpoints.SpotFinding(wrong_job, right=False, outvoted_by=agreeing))
 
     async def _poll_jobs(self, request: Await) -> JobList:
         """Long-poll the state of the jobs, and retry if the node restarts."""

@@ -202,8 +202,6 @@ class Draft:
         scratch_bytes: The size that the run's files may have on a provider's disk, which `Client.fit` chooses. With 0,
             they count as memory.
         segment: The job's number in a chain of checkpoints, counted from 1, or 0 if it is not part of one.
-        copies: With the proof `confirm`, how many operators must give the same result, and otherwise 0. Only a
-            batch can run such a draft.
         seed: For a WASI program whose input has no seed, the number from `Builder.seed`, or `fresh` if each submission
             draws its own.
     """
@@ -258,7 +256,6 @@ class Draft:
     votes_on_files: bool = False
     scratch_bytes: int = field(default=0, repr=False)
     segment: int = field(default=0, repr=False)
-    copies: int = field(default=0, repr=False)
     seed: int | Literal["fresh"] | None = field(default=None, repr=False)
 
     def __post_init__(self) -> None:
@@ -420,8 +417,11 @@ class Draft:
         )  # they follow the offers, which may have changed by the next submission
         if not self.local_files:  # earlier releases have stored fingerprints without this field
             del rest["local_files"]
-        if not self.copies:  # and without this one
-            del rest["copies"]
+        if "proof" in rest and self.proof.is_check:  # release 0.8.0 named it as so many unchecked copies
+            rest |= {
+                "proof": msgspec.structs.replace(self.proof, method="trust", replicas=1),
+                "copies": self.proof.replicas,
+            }
         if not isinstance(self.seed, int):  # a repeated submission finds the job, with the seed that it has drawn
             del rest["seed"]
         del rest["needs_fit"]  # a draft is the same job before and after `Client.fit`

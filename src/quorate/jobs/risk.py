@@ -19,7 +19,6 @@ from quorate.market.slot_waits import (
 from quorate.model.buying import FIRM
 from quorate.model.job import JobCore
 from quorate.model.responses.views import Risk
-from quorate.model.units import ROUNDS_MAX
 from quorate.privacy.tiers import tier_of
 from quorate.verify import collusion_odds
 from quorate.verify.check.evidence import CheckTerms
@@ -27,9 +26,7 @@ from quorate.verify.check.odds import CERTAIN_PPB, compute_odds, count_colluders
 from quorate.verify.check.user_checks import DISTRUST_CHECKS
 from quorate.verify.collusion_odds import Odds, compute_worst_wrong_ppb, panel_odds
 from quorate.verify.methods import method_of
-from quorate.verify.patient_odds import Vote, count_two_thirds, estimate_patient_ppb
 
-THREE_OF_THREE = Vote(size=3, needed=3, rounds=ROUNDS_MAX)
 ONLY_IDLE_SELL = "Only providers with free slots sell in this mode, so on a busy network colluders can get every place."
 BATCHES_PREFER_IDLE = "These odds are for one job. In a batch, a provider that answers sooner gets more of the jobs."
 SHORT_TIMEOUT = (
@@ -130,40 +127,10 @@ def _add_load_risk(risk: Risk, core: JobCore, found: Match, weights: list[int]) 
     if method.is_proved or tier_of(core).is_joint:
         return risk
     worst_ppb = max(risk.wrong_ppb, _compute_worst_ppb(core, found, weights, risk.colluders))
-    least = max(method.places, count_two_thirds(risk.operators))
-    # The colluders stay, and the honest operators with the highest weights are the ones that are absent.
-    absent = min(risk.operators - least, risk.operators - risk.colluders)
-    honest = len(weights) - risk.colluders
-    thin_ppb = _compute_worst_ppb(core, found, weights[: honest - absent] + weights[honest:], risk.colluders)
     sentences = [_describe_load_risk(core)] if risk.operators > method.places else []
     if worst_ppb > risk.wrong_ppb:
         sentences.append(WORST_CASE.format(percent=worst_ppb / 10**7))
-    return replace(
-        _add_batch_risk(risk, core, found, weights, absent),
-        under_load=" ".join(filter(None, sentences)),
-        worst_wrong_ppb=worst_ppb,
-        thin_operators=least,
-        thin_wrong_ppb=max(worst_ppb, thin_ppb),
-    )
-
-
-def _add_batch_risk(risk: Risk, core: JobCore, found: Match, weights: list[int], absent: int) -> Risk:
-    """Return the risk with the odds for one run of a batch, with all operators and with `absent` ones missing."""
-    method = method_of(found.agreement.proof)
-    if not caps_substitutes(core):  # in many such jobs, colluders that are always idle can take nearly every place
-        wrong_ppb = 10**9 if risk.colluders >= method.least else 0
-        return replace(risk, batch_wrong_ppb=wrong_ppb, thin_batch_wrong_ppb=wrong_ppb)
-
-    def estimate(vote: Vote) -> tuple[int, int]:
-        usual_ppb = estimate_patient_ppb(weights, risk.colluders, 0, vote)
-        return usual_ppb, max(usual_ppb, estimate_patient_ppb(weights, risk.colluders, absent, vote))
-
-    usual_ppb, thin_ppb = estimate(Vote(method.places, method.least, found.agreement.rounds))
-    is_safer = False
-    if usual_ppb and risk.operators >= THREE_OF_THREE.size:
-        other_ppb, other_thin_ppb = estimate(THREE_OF_THREE)
-        is_safer = other_ppb < usual_ppb and other_thin_ppb < thin_ppb
-    return replace(risk, batch_wrong_ppb=usual_ppb, thin_batch_wrong_ppb=thin_ppb, is_three_of_three_safer=is_safer)
+    return replace(risk, under_load=" ".join(filter(None, sentences)), worst_wrong_ppb=worst_ppb)
 
 
 def _describe_load_risk(core: JobCore) -> str:

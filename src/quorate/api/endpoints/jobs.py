@@ -29,8 +29,6 @@ WAIT_MS_MAX = 60_000
 PREFIX_MIN = 4  # the shortest accepted prefix of a job id, in hex digits
 RESULTS_BYTES_MAX = 4 * MIB
 """The most bytes of results that one response includes along with the job states."""
-AGREEING_JOBS_MAX = 128
-"""The most jobs that a report of an outvoted job may name. Their ids must fit into the head of a request."""
 
 
 class JobName(Parameters, frozen=True):
@@ -41,13 +39,6 @@ class JobName(Parameters, frozen=True):
 
 class SpotFinding(JobName, frozen=True):
     right: Annotated[bool, Meta(description="Whether the job's result matched the known correct result.")] = True
-    outvoted_by: Annotated[
-        str,
-        Meta(
-            pattern=f"^([0-9a-f]{{64}}(,[0-9a-f]{{64}}){{0,{AGREEING_JOBS_MAX - 1}}})?$",
-            description="The comma-separated ids of copies of this job that agree on another result.",
-        ),
-    ] = ""
     refuted_by: Annotated[
         str,
         Meta(
@@ -191,15 +182,9 @@ async def receipt(handler: JobHandler, caller: Caller, request: JobName) -> Rece
 
 @REQUESTER.endpoint("POST", "/v1/jobs/{job}/checked", Scope.JOBS_SUBMIT, status=204)
 async def spot_checked(handler: JobHandler, caller: Caller, request: SpotFinding) -> None:
-    """Reports the outcome of a spot check. A wrong result marks the operator's unchecked results as doubtful.
-    With `outvoted_by`, it reports a copy that has lost a dispute instead, which counts like a dissent in a vote."""
+    """Reports the outcome of a spot check. A wrong result marks the operator's unchecked results as doubtful."""
     state = find_job(handler, caller, request)
-    if not request.outvoted_by:
-        await handler.spot_checked(state, request.right, tuple(filter(None, request.refuted_by.split(","))), caller)
-    elif request.right:
-        raise InvalidField("an outvoted job cannot be right", field="right", fix="set right to false")
-    else:
-        await handler.outvoted(state, [JobId(bytes.fromhex(job)) for job in request.outvoted_by.split(",")], caller)
+    await handler.spot_checked(state, request.right, tuple(filter(None, request.refuted_by.split(","))), caller)
 
 
 def find_job(handler: JobHandler, caller: Caller, name: JobName) -> JobState:

@@ -57,15 +57,13 @@ def describe_progress(progress: BatchProgress) -> str:
     counts = {"failed": progress.failed, "running": progress.running, "waiting": progress.waiting}
     if progress.is_over:
         counts = {"failed": progress.failed, "not done": progress.running + progress.waiting}
-    line = ", ".join([_describe_done(progress), *(f"{count:,} {name}" for name, count in counts.items() if count)])
-    events = progress.confirmation.list_events() if progress.confirmation else []
+    line = ", ".join([f"{progress.done:,} done", *(f"{count:,} {name}" for name, count in counts.items() if count)])
     if progress.chain and progress.chain.segment:
         line = progress.chain.describe() + ("" if progress.is_over else " so far")
         if progress.state == "ended":
             line += f"; {'failed' if progress.failed else 'finished'}"
     elif progress.chain:
         line += f"; {progress.chain.describe()}"
-    line = render.printable("; ".join([line, *events]))
     if progress.state in ("stopped", "cancelled"):
         return f"{line}; {progress.state}"
     if progress.waits_for:
@@ -74,14 +72,6 @@ def describe_progress(progress: BatchProgress) -> str:
         return line
     form = "%H:%M" if progress.ends_ms < now_ms() + DAY_MS // 2 else "%H:%M on %d %B"
     return f"{line}; ends at about {datetime.fromtimestamp(progress.ends_ms / 1000).astimezone():{form}}"
-
-
-def _describe_done(progress: BatchProgress) -> str:
-    confirmation = progress.confirmation
-    if confirmation is None:
-        return f"{progress.done:,} done"
-    line = f"{progress.done:,} {confirmation.done_word}"
-    return f"{line} ({confirmation.repeating:,} to be confirmed again)" if confirmation.repeating else line
 
 
 def find_error(batch: Batch, progress: BatchProgress) -> errors.QuorateError | None:
@@ -263,8 +253,7 @@ def show_result(batch: Batch, *, is_json: bool) -> int:
     progress = read_progress(batch)
     if not progress.is_over:
         message = f"the batch has not ended: {describe_progress(progress)}"
-        saved = "provisional results" if progress.is_provisional else "finished runs"
-        fix = f"wait for it with quorate status {batch.id} --watch; {saved} are already in {progress.directory}"
+        fix = f"wait for it with quorate status {batch.id} --watch; finished runs are already in {progress.directory}"
         if progress.function:
             fix = f"wait for it with quorate status {batch.id} --watch, or in Python: {_describe_reading(progress)}"
         print_notes(batch, progress.notes)
@@ -276,14 +265,11 @@ def show_result(batch: Batch, *, is_json: bool) -> int:
     if is_json:
         payments = batch.read_payments()
         runs = [_describe_run(run, payments.get(run.job)) for run in batch.list_runs()]
-        _add_copies(batch, progress, batch.list_runs(), runs)
         for place, line in batch.read_remarks():
             runs[place].setdefault("remarks", []).append(line)
         render.say_json(msgspec.structs.asdict(progress) | {"elements": runs, "index": index and str(index)})
         return finish(batch, progress, is_json=True)
     print_notes(batch, progress.notes)
-    if progress.confirmation:
-        render.note_field("runs", describe_progress(progress))
     paid = in_credits(progress.paid_micro, rough=True) + _describe_unsettled(progress)
     if progress.function:
         render.note_field("done", f"{progress.done:,} of {render.plural(progress.runs, 'call')}; {paid}")
@@ -324,27 +310,11 @@ def _describe_run(run: BatchRun, paid_micro: int | None) -> dict[str, Any]:
     return facts | {"job_paid_micro": paid_micro, "error": str(error) if error else None}
 
 
-def _add_copies(
-    batch: Batch, progress: BatchProgress, runs: Sequence[BatchRun], described: Sequence[dict[str, Any]]
-) -> None:
-    """Add the copies of each confirmed run to its fields for --json."""
-    if progress.confirmation:
-        from quorate.cli.jobs.confirmed_copies import list_copies  # slow imports, which other batches do not need
-
-        copies = list_copies(batch)
-        for run, facts in zip(runs, described, strict=True):
-            facts["provisional"] = progress.confirmation.provisional
-            facts["corrected"] = run.file in progress.confirmation.corrected
-            facts["copies"] = [copy._asdict() for copy in copies.get(run.place, ())]
-
-
 def list_runs(name: str, states: str, limit: int, cursor: str, *, is_json: bool) -> int:
     """Print the batch's runs. `states` is a list with commas, and `cursor` is the index at which to begin."""
     if not (batch := find_batch(name)):
         raise errors.UnknownJob(f"you have no batch {name[:40]!r}", field="batch", fix="see quorate list")
     wanted: list[Any] = states.split(",") if states else []
-    if confirmation := batch.read_progress().confirmation:
-        wanted = ["done" if state == confirmation.done_word else state for state in wanted]
     if not set(wanted) <= set(get_args(RunState)):
         known = ", ".join(get_args(RunState))
         message = f"the runs of a batch have no state {states[:40]!r}"
@@ -352,14 +322,13 @@ def list_runs(name: str, states: str, limit: int, cursor: str, *, is_json: bool)
     if limit < 1 or not re.fullmatch("[0-9]{0,9}", cursor):
         fix = "pass a --limit of at least 1, and a --cursor that this command has printed"
         raise errors.InvalidField("that is no page of the batch's runs", field="cursor" if cursor else "limit", fix=fix)
-    progress = read_progress(batch)
+    read_progress(batch)
     runs = batch.list_runs(wanted, min(limit, sys.maxsize - 1) + 1, int(cursor or 0))
     following = str(runs.pop().place) if len(runs) > limit else ""
     payments = batch.read_payments()
     kind = batch.read_order().kind
     if is_json:
         facts: dict[str, Any] = {"runs": [_describe_run(run, payments.get(run.job)) for run in runs], "next": following}
-        _add_copies(batch, progress, runs, facts["runs"])
         render.say_json(facts | ({"segments": _list_segments(batch, limit)} if kind is BatchKind.CHAIN else {}))
         return 0
     if kind is BatchKind.CHAIN and not (wanted or cursor):
@@ -368,11 +337,11 @@ def list_runs(name: str, states: str, limit: int, cursor: str, *, is_json: bool)
     elif runs and batch.read_order().checkpoint_exit_code:
         from quorate.client.chains.store import Chain  # slow imports, which other batches do not need
 
-        rows = [(*_format_run(run, progress), Chain(batch, run.digest).count_segments()) for run in runs]
+        rows = [(*_format_run(run), Chain(batch, run.digest).count_segments()) for run in runs]
         render.say_table(("file" if kind is BatchKind.FILES else "run", "state", "job", "segments"), rows)
     elif runs:
         title = "run" if kind in (BatchKind.SEEDS, BatchKind.ROWS) else "file"
-        render.say_table((title, "state", "job"), [_format_run(run, progress) for run in runs])
+        render.say_table((title, "state", "job"), [_format_run(run) for run in runs])
     else:
         render.note("no run of this batch matches these filters")
     if following:
@@ -393,9 +362,9 @@ def _format_segment(segment: SegmentView) -> tuple[str, ...]:
     return f"{segment.number:,}", state, render.short(segment.job) if segment.job else "-", elapsed, paid
 
 
-def _format_run(run: BatchRun, progress: BatchProgress) -> tuple[str, ...]:
+def _format_run(run: BatchRun) -> tuple[str, ...]:
     error = run.read_error()
-    state = progress.name_state(run) + (f" ({render.printable(error.message)})" if error else "")
+    state = run.state + (f" ({render.printable(error.message)})" if error else "")
     return render.printable(run.file), state, render.short(run.job) if run.job else "-"
 
 

@@ -22,11 +22,12 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from quorate import errors
-from quorate.client.batches import batch_process
+from quorate.client.batches import batch_process, old_copies
 from quorate.client.batches.records import Batch, BatchKind, BatchOrder
 from quorate.files.operating_system import IS_WINDOWS
 
 if TYPE_CHECKING:
+    from quorate.cli.options.job_options import JobOptions
     from quorate.client.each.file_drafts import FileDrafts
     from quorate.client.each.run_work import RunWork
 
@@ -59,12 +60,25 @@ def _redraft(batch: Batch, order: BatchOrder) -> FileDrafts:
     # The user has agreed to the files that are sent, and the stored digests show that they are still the same.
     draft = partial(draft_each, each_runs, order.words, folder=Path(order.results), here=False, stored=order)
     names = [run.digest for run in runs]
+    # A container was unchecked by default, and its runs may not be repeatable.
+    was_unchecked = order.is_of_earlier_release and order.proof.replicas == 1 and not options.proof
+    if options.container and was_unchecked:
+        options = dataclasses.replace(options, proof=order.proof.method)
+        draft = partial(_name_as_default, draft, names)
     if options.container and order.is_of_earlier_release:
         direct = dataclasses.replace(options, entrypoint="")
         with contextlib.suppress(errors.UserError):  # the arguments name no program, so the entry point got them
             options = direct if draft(direct).has_any_name(names) else options
     drafts = draft(options)
     drafts.expect(names, order.settings, partial(_identify_with_public_index, partial(draft, options)))
+    return drafts
+
+
+def _name_as_default(draft: Callable[[JobOptions], FileDrafts], names: list[str], options: JobOptions) -> FileDrafts:
+    """Return the drafts with the identity that they had when the proof in their `options` was the default."""
+    drafts = draft(options)
+    if not drafts.has_any_name(names):
+        drafts.identity = drafts.identify(dataclasses.replace(drafts.template, usual_proof=drafts.template.proof))
     return drafts
 
 
@@ -92,7 +106,6 @@ def _open_work(batch: Batch, redraft: Callable[[], FileDrafts]) -> Iterator[RunW
     """Yield the work for the batch's kind. Its imports are slow, and only the process that works needs them."""
     from quorate.client.chains.chain_runs import ChainDrafts, ChainWork
     from quorate.client.each.call_runs import CallWork
-    from quorate.client.each.confirmed_runs import SingleWork
     from quorate.client.each.file_results import open_results
     from quorate.client.each.run_work import RunEndings, RunWork
 
@@ -101,7 +114,9 @@ def _open_work(batch: Batch, redraft: Callable[[], FileDrafts]) -> Iterator[RunW
         yield CallWork(batch)
         return
     if order.kind is BatchKind.JOB:
-        yield SingleWork(batch)
+        yield RunWork(old_copies.SingleDraft(batch), RunEndings())
+        if batch.read_progress().is_over:
+            old_copies.release_inputs(batch)
         return
     if order.kind is BatchKind.CHAIN:
         yield ChainWork(ChainDrafts(batch, redraft), RunEndings(), batch)
@@ -120,20 +135,23 @@ def _open_work(batch: Batch, redraft: Callable[[], FileDrafts]) -> Iterator[RunW
     else:
         with open_results(redraft(), out) as results:
             results.move_outdated()
+            if order.confirm:
+                results.settle_provisional({run.job for run in batch.list_runs(("done", "failed"))})
             yield RunWork(redraft(), results)
 
 
 def _feed(batch: Batch) -> None:
     from quorate.client.blocking import connect
     from quorate.client.each.batch_runs import feed_batch
-    from quorate.client.each.confirmed_runs import feed_confirmed_batch
 
-    feed = feed_confirmed_batch if batch.read_order().confirm else feed_batch
     redraft = cache(lambda: _redraft(batch, batch.read_order()))
     while batch_process.is_wanted(batch):
         try:
+            if not old_copies.convert(batch):
+                _pause(batch, "the copies that an earlier release has started")
+                continue
             with _open_work(batch, redraft) as work, connect() as compute:
-                feed(compute, batch, work, partial(batch_process.is_wanted, batch))
+                feed_batch(compute, batch, work, partial(batch_process.is_wanted, batch))
             return
         except errors.DiskFull as error:  # its fix is for a command that has ended
             _pause(batch, f"free disk space: {error.message}")

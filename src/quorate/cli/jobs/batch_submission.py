@@ -14,7 +14,6 @@ from quorate import errors
 from quorate.api.error_codes import error_named
 from quorate.cli.jobs import run_summary
 from quorate.cli.jobs.each_run import draft_each
-from quorate.cli.jobs.quote import print_confirm_offer
 from quorate.cli.jobs.result_output import destination
 from quorate.cli.jobs.sweep_options import find_runs
 from quorate.cli.options.batch_options import BatchOptions, RunSources
@@ -22,24 +21,6 @@ from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.options.job_options import JobOptions
 from quorate.cli.options.option_checks import list_typed
 from quorate.cli.terminal import foreground, render
-from quorate.client.batches.confirm_terms import (
-    ConfirmOdds,
-    ConfirmTerms,
-    add_price_margin,
-    describe_bound,
-    describe_disputes,
-    share_budget,
-)
-from quorate.client.batches.copy_store import CopyStore
-from quorate.client.batches.quoted_odds import (
-    SEGMENTS_ADD_UP,
-    BatchOdds,
-    ChainOdds,
-    describe_batch_odds,
-    describe_chain_odds,
-    describe_safer_vote,
-    describe_too_few,
-)
 from quorate.client.batches.records import (
     ID_CHARACTERS,
     UNDER_WAY,
@@ -50,11 +31,17 @@ from quorate.client.batches.records import (
     find_batch,
     list_batches,
 )
-from quorate.client.batches.starting import BatchRequest, Launch, choose_confirm_terms, launch_batch
-from quorate.client.batches.terms import SEGMENTS_DEFAULT, compute_batch_most_micro, compute_most_micro, read_vote_terms
+from quorate.client.batches.starting import BatchRequest, Launch, launch_batch
+from quorate.client.batches.terms import (
+    compute_batch_most_micro,
+    compute_most_micro,
+    describe_odds,
+    describe_readers,
+    list_operators,
+)
 from quorate.client.blocking import connect
 from quorate.client.chains.chain_runs import list_emptied_runs, require_same_terms, store_terms, with_proof
-from quorate.client.chains.rules import COUNT_STEPS, FUEL_FIRST, KEPT_PACKAGES, start_chain
+from quorate.client.chains.rules import COUNT_STEPS, FUEL_FIRST, KEPT_PACKAGES, SEGMENTS_ADD_UP, start_chain
 from quorate.client.chains.store import Chain, list_chains
 from quorate.client.client import COLLUDERS_PER_MILLE
 from quorate.client.draft import Draft
@@ -65,11 +52,10 @@ from quorate.client.each.run_window import LACKING_FILES
 from quorate.client.records.draft_origin import image_as_data
 from quorate.crypto.digests import digest
 from quorate.market.amount_formatting import in_credits
-from quorate.model.responses.views import Risk
 from quorate.model.runs.step_array import ELEMENTS_FOLDER
 from quorate.model.units import MicroCredits
 from quorate.scripts.settings.user_variables import list_user_variables
-from quorate.verify.methods import OWN
+from quorate.verify.methods import OWN, VOTE
 
 LOW_BALANCE = "your balance is below the highest price of one run, so one job runs at a time, with less fuel"
 STAYS_HERE = "the segments run on your own node, where nobody checks them; --away begins a chain at providers"
@@ -114,7 +100,6 @@ class _EachRequest(BatchRequest):
         self._words = words
         self._options = options
         self._wanted = wanted
-        self.is_forced = wanted.force
         self._output = output
         self._out = destination(wanted.out).folder
         self._results = (self._out or Path()) / ELEMENTS_FOLDER
@@ -130,7 +115,7 @@ class _EachRequest(BatchRequest):
             self.digest = digest("draft", self.drafts.identity, place, os.fsencode(source)).hex()
             earlier = None if wanted.force else find_batch(self.digest[:ID_CHARACTERS])
             self._asked = draft_first_job(_draft_largest(self.drafts), options, earlier)
-            self._fitted = fit_first_job(self._asked, COLLUDERS_PER_MILLE, len(runs))
+            self._fitted = fit_first_job(self._asked, COLLUDERS_PER_MILLE)
         self._are_chains = bool(self._asked.segment)
         self._emptied = _continue_chains(earlier, self.drafts) if earlier and self._are_chains else set()
 
@@ -149,7 +134,7 @@ class _EachRequest(BatchRequest):
             fix = "restore them to continue it, or pass --force to run everything again"
             raise errors.ContradictoryOptions(message, field="each", fix=fix)
         runs = [BatchRun(place, run.name, drafts.names[place]) for place, run in enumerate(drafts.runs)]
-        own_jobs = set(CopyStore(batch).read_used_jobs().values()) if batch.exists() else set()
+        own_jobs = {run.job for run in batch.list_runs(("done",))} if batch.exists() else set()
         with open_results(drafts, self._out) as saved:
             self.missing = saved.list_missing(is_forced=is_forced, own_jobs=own_jobs)
             outdated = {drafts.names[place] for place in self.missing if saved.has_other_tree(place)}
@@ -162,15 +147,14 @@ class _EachRequest(BatchRequest):
         return [fresh if fresh.digest in outdated else run for fresh, run in zip(runs, planned, strict=True)]
 
     def store(self, batch: Batch, runs: Sequence[BatchRun]) -> BatchOrder:
-        confirm = find_confirm_terms(self._fitted, batch, is_forced=self.is_forced)
         if not self._output.json:
-            announce(self._fitted, len(runs), confirm)
+            announce(self._fitted)
         if self._are_chains:
             kept = () if self._wanted.force else {*self.drafts.names} - self._emptied
             with connect() as compute:
                 store_terms(compute, batch, self._asked, self._fitted.draft, kept)
         return msgspec.structs.replace(
-            build_order(self.digest, self._words, self._options, self._fitted, confirm),
+            build_order(self.digest, self._words, self._options, self._fitted),
             name=self.drafts.template.name,
             pattern=self._wanted.each or "",
             seeds=self._wanted.seeds or "",
@@ -203,9 +187,7 @@ def note_kept_packages(batch: Batch, packages: str) -> None:
         render.note_field("note", KEPT_PACKAGES)
 
 
-def build_order(
-    name: str, words: Sequence[str], options: JobOptions, fitted: Fitted, confirm: ConfirmTerms | None
-) -> BatchOrder:
+def build_order(name: str, words: Sequence[str], options: JobOptions, fitted: Fitted) -> BatchOrder:
     """Return the order, still without files, of the batch whose digest is `name` and whose first job is `fitted`."""
     return BatchOrder(
         name=fitted.draft.name,
@@ -215,25 +197,17 @@ def build_order(
         pattern="",
         out=None,
         results="",
-        **read_vote_terms(fitted),
+        proof=fitted.draft.proof,
+        operators=list_operators(fitted.quote),
         has_budget=options.budget is not None,
         most_micro=options.budget or 0,
-        run_most_micro=compute_most_micro(fitted.quote),
+        run_most_micro=compute_most_micro(fitted),
         digest=name,
         image=fitted.draft.origin.image if fitted.draft.origin else None,
         checkpoint_exit_code=options.checkpoint_exit_code or 0,
-        confirm=confirm,
         variables=tuple(list_user_variables()),
         is_of_earlier_release=False,
     )
-
-
-def find_confirm_terms(fitted: Fitted, batch: Batch | None = None, *, is_forced: bool = False) -> ConfirmTerms | None:
-    """Return the terms for a first job that has copies, or else None. Raises CohortTooLarge."""
-    if not fitted.draft.copies:
-        return None
-    with connect() as compute:
-        return choose_confirm_terms(compute, fitted, batch, is_forced=is_forced)
 
 
 def describe_started(launch: Launch, what: str) -> Submitted:
@@ -255,37 +229,24 @@ def _require_own_directory(batch: Batch, results: Path) -> None:
             raise errors.WorldError(f"batch {other.id} is writing its results to {results}/", field="out", fix=fix)
 
 
-def announce(fitted: Fitted, runs: int, confirm: ConfirmTerms | None) -> None:
-    """Print who can read the files, what one run can cost, and the odds of wrong results among this many `runs`."""
+def announce(fitted: Fitted) -> None:
+    """Print who can read the files, what one run can cost, and the odds of wrong results."""
     usual = dataclasses.replace(fitted.draft, hold="usual", budget_micro=MicroCredits(BUDGET_DEFAULT_MICRO))
     run_summary.announce(usual, fitted.quote)
     if not run_summary.limit_matters(usual):
-        most_micro = compute_most_micro(fitted.quote)
-        most = in_credits(add_price_margin(most_micro) if confirm else most_micro, rough=True)
-        job = "copy" if confirm else "segment" if usual.segment else "run"
+        most = in_credits(compute_most_micro(fitted), rough=True)
+        job = "segment" if usual.segment else "run"
         render.note_field("price", f"a {job} pays for the work that it does, and at most {most} at its limits")
     if usual.segment and usual.is_here:
         render.note_field("here", STAYS_HERE)
     if fitted.draft.hold == "shrunk":
         render.note_field("note", LOW_BALANCE)
-    risk = None if confirm else fitted.quote.risk
-    if confirm:
-        render.note_field("copies", describe_disputes(confirm.pool))
-        render.note_field(
-            "odds", describe_bound(confirm.pool, COLLUDERS_PER_MILLE, runs, are_chains=bool(usual.segment))
-        )
-    if risk and (line := _describe_odds(risk, runs, are_chains=bool(usual.segment))):
-        render.note_field("odds", line)
-    if advice := describe_safer_vote(risk):
-        render.note_field("safer", advice)
-    if usual.segment and (confirm or usual.proof.replicas > 1):
+    if odds := describe_odds(fitted.quote, fitted.draft):
+        render.note_field("odds", odds)
+    if usual.segment and usual.proof.replicas > 1:
         render.note_field("note", COUNT_STEPS)
     if needs_fuel_first(usual):
         render.note_field("note", FUEL_FIRST)
-
-
-def _describe_odds(risk: Risk, runs: int, *, are_chains: bool) -> str:
-    return describe_chain_odds(risk) if are_chains else describe_batch_odds(risk, runs)
 
 
 def _draft_largest(drafts: FileDrafts) -> Draft:
@@ -293,21 +254,21 @@ def _draft_largest(drafts: FileDrafts) -> Draft:
 
 
 def draft_first_job(draft: Draft, options: JobOptions, earlier: Batch | None) -> Draft:
-    """Return the job by which a batch is quoted. Chains that continue an `earlier` batch keep the vote that it had."""
+    """Return the job by which a batch is quoted. Chains that continue an `earlier` batch keep its proof, unless
+    that is the vote of an earlier release."""
     if options.checkpoint_exit_code is None:
         return draft
     first = start_chain(draft, options.checkpoint_exit_code)
     if earlier and (chain := earlier.read_progress().chain) and chain.done:
-        return with_proof(first, earlier.read_order().proof)
+        order = earlier.read_order()
+        return first if order.operators_min and order.proof.method == VOTE else with_proof(first, order.proof)
     return first
 
 
-def fit_first_job(first: Draft, colluders_per_mille: int, runs: int = 1) -> Fitted:
-    """Return one job of this many `runs`, fitted to the network. Raise a UserError if it cannot run now."""
+def fit_first_job(first: Draft, colluders_per_mille: int) -> Fitted:
+    """Return the job, fitted to the network. Raise a UserError if it cannot run now."""
     with connect() as compute:
         compute.providers()  # the feeder needs this right, which a token may lack
-        if first.copies:
-            first = share_budget(first, SEGMENTS_DEFAULT if first.segment else runs)
         draft = compute.fit(first).draft
         quote = compute.quote(draft, colluders_per_mille)
     if quote.error:
@@ -373,53 +334,24 @@ def quote_batch(
     results = Path(ELEMENTS_FOLDER)
     with run_summary.holding_notes():
         drafts = draft_each(find_runs(sources, words, options, results)[0], words, options, results, here=False)
-        return quote_runs(
-            draft_first_job(_draft_largest(drafts), options, None), len(drafts.runs), options, share, output
-        )
-
-
-def quote_runs(first: Draft, count: int, options: JobOptions, share: int, output: OutputOptions) -> int:
-    """Print the price and the odds of this many runs, whose largest job is `first`."""
-    fitted = fit_first_job(first, share, count)
-    run_summary.print_held_notes()
-    confirm = find_confirm_terms(fitted)
-    quote = fitted.quote
-    are_chains = options.checkpoint_exit_code is not None
-    run_most_micro = compute_most_micro(quote)
-    most_micro = options.budget or compute_batch_most_micro(
-        count, run_most_micro, are_chains=are_chains, confirm=confirm
-    )
-    if confirm:
-        # The node's odds and alternatives are those of one unchecked job.
-        who_sees = (describe_disputes(confirm.pool), *quote.who_sees)
-        quote = msgspec.structs.replace(quote, who_sees=who_sees, risk=None, proof=(), privacy=(), ways=())
+        first = draft_first_job(_draft_largest(drafts), options, None)
+        fitted = fit_first_job(first, share)
+        run_summary.print_held_notes()
+    draft, quote = fitted
+    count = len(drafts.runs)
+    run_most_micro = compute_most_micro(fitted)
+    most_micro = options.budget or compute_batch_most_micro(count, run_most_micro, are_chains=bool(first.segment))
     if output.json:
-        totals: dict[str, object] = {"runs": count, "most_micro": most_micro}
-        totals |= BatchOdds.of(quote.risk, count)._asdict()
-        if confirm:
-            totals["confirm"] = ConfirmOdds.of(confirm.pool, share, count)._asdict()
-        image = first.origin.image if first.origin else None
-        chain = {}
-        if are_chains:  # the length of a chain is not known, so no count of wrong runs holds
-            totals |= {"wrong_runs": None, "thin_wrong_runs": None}
-            chain = {"chain": ChainOdds.of(quote.risk)._asdict()}
-        render.say_json(msgspec.structs.asdict(quote) | {"batch": totals} | chain | image_as_data(image))
+        totals = {"batch": {"runs": count, "most_micro": most_micro}}
+        render.say_json(msgspec.structs.asdict(quote) | totals | image_as_data(drafts.image))
         return 0
     render.say_field("batch", f"{render.plural(count, 'run')}, at most {in_credits(most_micro, rough=True)} together")
-    if confirm:
-        render.say_field("copy", f"at most {in_credits(add_price_margin(run_most_micro))}")
-    else:
-        render.say_field("each", run_summary.price_line(quote))
-    render.say_field("who sees", " ".join(sentence.removesuffix(".") + "." for sentence in quote.who_sees))
-    if risk := quote.risk:
-        render.say_field("odds", _describe_odds(risk, count, are_chains=are_chains) or describe_too_few(risk))
-    if advice := describe_safer_vote(risk):
-        render.say_field("safer", advice)
-    if confirm:
-        render.say_field("odds", describe_bound(confirm.pool, share, count, are_chains=are_chains))
-    elif are_chains:
+    each = f"at most {in_credits(run_most_micro)}" if draft.proof.is_check else run_summary.price_line(quote)
+    render.say_field("each", each)
+    sentences = filter(None, (*quote.who_sees, describe_readers(quote, draft)))
+    render.say_field("who sees", " ".join(sentence.removesuffix(".") + "." for sentence in sentences))
+    if odds := describe_odds(quote, draft):
+        render.say_field("odds", odds)
+    if first.segment:
         render.say_field("chain", SEGMENTS_ADD_UP)
-    if not confirm:
-        with connect() as compute:
-            print_confirm_offer(fitted.draft, quote, compute.providers().providers, share, count)
     return 0

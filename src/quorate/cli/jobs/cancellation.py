@@ -114,8 +114,6 @@ async def _cancel_all(client: Client, jobs: Sequence[str]) -> list[JobView]:
 def _print_batch(progress: BatchProgress) -> None:
     what = "cancelled batch {}" if progress.state == "cancelled" else "batch {} had already ended"
     counts = f"{progress.done:,} of {render.plural(progress.runs, 'run')} are done"
-    if progress.is_provisional and progress.done:
-        counts += " (provisional)"
     if progress.chain and progress.chain.segment:
         what = what.replace("batch", "chain")
         counts = progress.chain.describe()

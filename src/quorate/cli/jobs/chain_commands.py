@@ -60,10 +60,9 @@ from quorate.crypto.digests import digest
 
 
 def run_batch(words: Sequence[str], options: JobOptions, results: RunResultOptions, output: OutputOptions) -> int:
-    """Run a chain or a confirmed job for each file or row at providers, and wait for them."""
+    """Run a chain for each file or row at providers, and wait for them."""
     if results.exit_code:
-        runs = "chains" if options.checkpoint_exit_code else "confirmed runs"
-        message = f"--exit-code cannot be used with several {runs} at providers"
+        message = "--exit-code cannot be used with several chains at providers"
         raise errors.ContradictoryOptions(message, field="exit-code", fix="omit --exit-code")
     wanted = BatchOptions(
         each=results.each or None, each_row=results.each_row or None, out=results.out, force=results.force
@@ -235,7 +234,6 @@ class _ChainRequest(BatchRequest):
 
     def __init__(self, command: ChainCommand) -> None:
         self._command = command
-        self.is_forced = command.is_forced
         self.run = BatchRun(0, command.draft.name, command.identify())
         self.digest = digest("draft", self.run.digest.encode(), os.getcwdb()).hex()
         self.packages = rules.digest_packages(command.draft)
@@ -257,9 +255,8 @@ class _ChainRequest(BatchRequest):
         command = self._command
         asked = batch_submission.draft_first_job(command.draft, command.options, self.earlier)
         fitted = batch_submission.fit_first_job(asked, COLLUDERS_PER_MILLE)
-        confirm = batch_submission.find_confirm_terms(fitted, batch, is_forced=self.is_forced)
         if not command.output.json:
-            batch_submission.announce(fitted, 1, confirm)
+            batch_submission.announce(fitted)
         chain = Chain(batch, self.run.digest)
         with connect() as compute, TransferDisplay(json=command.output.json) as display:
             compute.report_uploads(display)
@@ -268,7 +265,7 @@ class _ChainRequest(BatchRequest):
                 self._note_other_chain(batch)
                 begin_chain(compute, chain, fitted.draft, self.packages)
         self.done = chain.count_segments()
-        return batch_submission.build_order(self.digest, command.words, command.options, fitted, confirm)
+        return batch_submission.build_order(self.digest, command.words, command.options, fitted)
 
     def report_start(self, batch: Batch, runs: Sequence[BatchRun]) -> None:
         foreground.on_interruption(f"interrupted; chain {batch.id} goes on, and quorate cancel {batch.id} stops it")

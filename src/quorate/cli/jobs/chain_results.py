@@ -123,9 +123,6 @@ def deliver_result(batch: Batch, where: Destination, output: OutputOptions, *, h
     facts = {"job": job, "batch": batch.id, "chain": progress.chain, "paid_micro": progress.paid_micro}
     facts |= {"elapsed_ms": progress.chain.elapsed_ms, **batch_commands.warn_of_refuted_segment(batch)}
     summary = f"{progress.chain.describe()}; {in_credits(progress.paid_micro, rough=True)}"
-    if progress.confirmation:
-        facts["confirmation"] = progress.confirmation
-        summary = render.printable("; ".join([summary, *progress.confirmation.list_events()]))
     return ended(Delivery(chain, joined, job, facts, summary).hand_over(where, output), (), where, output)
 
 
@@ -190,8 +187,6 @@ def _report_states(saved: list[SavedFile], progress: BatchProgress) -> None:
     if saved and progress.chain:
         is_agreed = progress.chain.agreed == progress.chain.done and progress.chain.done
         what = "the last agreed state" if is_agreed else "the last state, unchecked"
-        if progress.chain.confirmed:
-            what = "the last confirmed state"
         render.note_field("saved", "; ".join((f"{what}, not the final result", *run_summary.files_parts(saved))))
 
 

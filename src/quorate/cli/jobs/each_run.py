@@ -10,6 +10,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
+import msgspec
+
 from quorate import errors
 from quorate.cli.jobs import run_summary
 from quorate.cli.jobs.batch_commands import try_writing_index
@@ -25,10 +27,12 @@ from quorate.cli.options.option_checks import list_typed
 from quorate.cli.terminal import foreground, render
 from quorate.client.batches.records import BatchOrder
 from quorate.client.batches.sweeps import Sweep
+from quorate.client.batches.terms import describe_odds
 from quorate.client.blocking import connect
 from quorate.client.chains.local_chains import LocalChainWork
 from quorate.client.chains.rules import digest_packages, identify_chain
-from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, Fitted
+from quorate.client.draft import Draft
+from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, QUORUM, Fitted
 from quorate.client.drafting.input_sources import is_contract
 from quorate.client.drafting.request_to_job import builder_of, is_function, is_model
 from quorate.client.each.file_drafts import EachRun, FileDrafts
@@ -54,7 +58,9 @@ from quorate.model.units import MicroCredits
 from quorate.scripts.job_files import placed
 from quorate.scripts.request import RunRequest
 from quorate.scripts.steps.job_step import is_step
-from quorate.verify.confirmation.state import BATCH_COPIES, CONFIRM
+from quorate.verify.methods import CHECK, VOTE, choose_proof
+
+FORMER_COPIES = 2
 
 
 class Finished(NamedTuple):
@@ -164,8 +170,6 @@ def draft_each(
     stored: BatchOrder | None = None,
 ) -> FileDrafts:
     """Draft the runs whose results go to `folder`. Those of a `stored` batch get their files unasked."""
-    if options.proof == CONFIRM and options.replication is None and options.checkpoint_exit_code is None:
-        options = dataclasses.replace(options, replication=BATCH_COPIES)
     request, is_script = _build_request(runs, words, options)
     asked = request
     if stored:  # a batch goes on with the data sets that it began with
@@ -193,11 +197,22 @@ def draft_each(
         require_consent(asked, runs, is_script=is_script)
 
     drafts = FileDrafts(runs, request, builder, template, partial(draft_request, options, budget_micro=options.budget))
+    if template.proof.is_check:
+        drafts.identity = drafts.identify(_with_former_proof(template, options))
     if options.checkpoint_exit_code is not None:
         drafts.identity = identify_chain(template, words, list_typed(options))
         drafts.packages = dict.fromkeys(range(len(runs)), digest_packages(template))
         drafts.skips_missing = options.skip_missing
     return drafts
+
+
+def _with_former_proof(template: Draft, options: JobOptions) -> Draft:
+    """Return a check with the proof that release 0.8.0 chose for these options. The names of saved results cover it."""
+    if options.proof == CHECK:
+        proof = msgspec.structs.replace(template.proof, replicas=options.replication or FORMER_COPIES)
+        return dataclasses.replace(template, proof=proof, left_open=template.left_open - {"proof"})
+    proof = choose_proof(VOTE, options.replication, 0, None) if options.replication else QUORUM
+    return dataclasses.replace(template, proof=proof, usual_proof=template.usual_proof and proof)
 
 
 def _name_unit(drafts: FileDrafts) -> str:
@@ -219,9 +234,12 @@ def _announce(drafts: FileDrafts, count: int, output: OutputOptions, first: Fitt
     run_summary.announce(dataclasses.replace(first.draft, hold="usual", budget_micro=usual), first.quote)
     line = f"{render.plural(count, _name_unit(drafts))} in all, sent in the same way"
     if run_summary.limit_matters(template):
-        most_micro = template.budget_micro * (1 if template.hold == "named" else count)
+        each_micro = template.budget_micro + first.draft.spare_micro
+        most_micro = template.budget_micro if template.hold == "named" else count * each_micro
         line += f"; at most {in_credits(most_micro)} together"
     render.note_field("each", line)
+    if first.draft.proof.is_check and (odds := describe_odds(first.quote, first.draft)):
+        render.note_field("odds", odds)
 
 
 def _report(finished: Finished, where: Destination, output: OutputOptions) -> int:

@@ -17,8 +17,8 @@ from msgspec.structs import replace
 from quorate.api.endpoints import admission
 from quorate.cli import products
 from quorate.cli.terminal import foreground, render
-from quorate.errors import InvalidField, UnknownJob
-from quorate.model.job_listing import COPY_MARK
+from quorate.errors import InvalidField, NotFinished, UnknownJob
+from quorate.model.job_listing import COPY_MARK, is_copy
 from quorate.privacy.tiers import tier_in_view
 
 if TYPE_CHECKING:
@@ -63,7 +63,7 @@ class JobFilter:
 
 def batch_named(job: str | None) -> Batch | None:
     """Return the user's batch with this id, or None if the id names a job. No id names the newest job's chain,
-    or its confirmed batch: neither a segment nor a copy is a result."""
+    or the batch of its copy: neither a segment nor a copy is a result."""
     from quorate.client.batches.records import find_batch, list_batches  # slow import
 
     if job is not None:
@@ -81,23 +81,36 @@ def batch_named(job: str | None) -> Batch | None:
             return latest
         if view.submitted_ms < latest.read_activity().submitted_ms:  # its first job is not submitted yet
             return latest
-        if view.name.endswith(COPY_MARK):
-            from quorate.client.batches.copy_store import find_owner  # slow import
-
-            if owner := find_owner([one for one in wholes if orders[one].confirm], view.job):
-                return owner
+        if is_copy(view.name, view.proof):
+            copied = [one for one in wholes if orders[one].confirm]
+            return next((one for one in copied if one.select_jobs([view.job])), next(iter(copied), None))
         origin = client.origin_of(view.job)
         return find_batch(origin.chain) if origin else None
 
     return foreground.with_client(find)
 
 
-def warn_of_copy(view: JobView) -> None:
-    if view.name.endswith(COPY_MARK):
-        from quorate.cli.jobs.confirmed_copies import describe_copy  # slow import
+def find_agreed_copy(batch: Batch) -> str:
+    """Return the job with the result of a single run that release 0.8.0 has begun with copies, or "" for any other
+    batch. Raises the run's error if it has no result."""
+    if batch.read_order().kind.name != "JOB":
+        return ""
+    from quorate.cli.jobs import batch_commands  # slow import
 
-        if line := describe_copy(view.job):
-            render.note_field("warning", line)
+    progress = batch_commands.read_progress(batch)
+    (run,) = batch.list_runs()
+    if run.job and run.state in ("done", "failed"):
+        return run.job
+    if progress.is_over and (error := batch_commands.find_error(batch, progress)):
+        raise error
+    fix = f"wait for it with quorate status {batch.id} --watch"
+    raise NotFinished("the result is not confirmed yet", field="job", fix=fix)
+
+
+def warn_of_copy(view: JobView) -> None:
+    if is_copy(view.name, view.proof):
+        line = "this job is one operator's copy, and unchecked by itself; quorate list shows the batch with the result"
+        render.note_field("warning", line)
 
 
 def name_job(client: Client, view: JobView) -> str:

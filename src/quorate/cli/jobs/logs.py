@@ -9,7 +9,15 @@ from cyclopts import Parameter
 from quorate import errors
 from quorate.api.error_codes import exit_code
 from quorate.cli.hosts.tickets import find_ticket
-from quorate.cli.jobs.job_ids import JobArgument, OfPrivacy, batch_named, job_named, warn_of_copy, with_sender
+from quorate.cli.jobs.job_ids import (
+    JobArgument,
+    OfPrivacy,
+    batch_named,
+    find_agreed_copy,
+    job_named,
+    warn_of_copy,
+    with_sender,
+)
 from quorate.cli.jobs.live_log import UNCHECKED, LiveLog, sanitize_output
 from quorate.cli.jobs.progress import ending
 from quorate.cli.options.global_options import PLAIN, OutputOptions
@@ -61,14 +69,12 @@ def logs(
         from quorate.cli.jobs.chain_logs import show_logs
 
         return show_logs(batch, follow=follow, is_json=output.json)
-    is_confirmed = batch is not None and batch.read_order().kind.name == "JOB"
-    if batch and is_confirmed and not (job := batch.list_runs()[0].job):
-        fix = f"wait for it with quorate status {batch.id} --watch"
-        raise errors.NotFinished("the job has no confirmed log", field="job", fix=fix)
+    agreed = find_agreed_copy(batch) if batch else ""
+    job = agreed or job
 
     async def work(client: Client) -> int:
         view = await job_named(client, job, privacy)
-        if not is_confirmed:
+        if not agreed:
             warn_of_copy(view)
         if follow:
             return await _follow(client, view, output)

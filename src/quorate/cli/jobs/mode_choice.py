@@ -38,13 +38,10 @@ from quorate.model.demands import CUT_TEXT, RAY
 from quorate.model.offer import tiers_of
 from quorate.model.program import NATIVE, TIER_LIMITS
 from quorate.scripts.steps.job_step import is_step
-from quorate.verify.confirmation.state import CONFIRM
 from quorate.verify.methods import OWN
 
 Choice = tuple[Mode, JobRunner | None]
 """The mode of a command, and the runner of the product that carries it out, if there is one."""
-UNCONFIRMABLE = ("anonymous", "key", "resume", "fetch", "array")
-"""These options belong to one job, or would let one gamble of a liar spoil many results."""
 
 
 def choose_run_mode(
@@ -160,9 +157,6 @@ def forced_here(options: JobOptions) -> JobOptions:
 
 def _check(mode: Mode, typed: Mapping[str, Any], runner: JobRunner | None = None) -> Choice:
     require_honoured(mode, typed)
-    if typed.get("proof") == CONFIRM and (name := next((name for name in UNCONFIRMABLE if name in typed), "")):
-        option = spell_option(name)
-        raise ContradictoryOptions(f"{option} cannot be used with --proof confirm", field=name, fix=f"omit {option}")
     return mode, runner
 
 

@@ -52,24 +52,12 @@ if TYPE_CHECKING:
     from quorate.model.responses.views import JobView
 
 
-class Confirmed(NamedTuple):
-    """How a run was confirmed, as a `line` and as `facts` for --json, and what all its copies have cost."""
-
-    line: str
-    facts: dict[str, Any]
-    paid_micro: int
-
-    def print_summary(self, saved: Sequence[SavedFile], rest: SavedUnchecked | None, *, has_failed: bool) -> None:
-        parts = (self.line, rest.describe() if rest else "", *run_summary.files_parts(saved))
-        render.note_field("result" if has_failed else "done", "; ".join(filter(None, parts)))
-
-
 class Destination(NamedTuple):
     """Where the program's files go. A `folder` of None means the default location.
 
     With `exit_code`, the command exits with the program's exit code. Without `saves_files`, no files are saved.
     `review` is called before a result is delivered, and rejects it by raising RunAgain or a UserError. `save` overrides
-    how the files are saved. If the job is one copy of a `confirmed` run, that run is reported in its place.
+    how the files are saved.
     `is_local` means that the program ran on this machine, so that no provider has chosen its files.
     """
 
@@ -78,7 +66,6 @@ class Destination(NamedTuple):
     saves_files: bool = True
     review: Callable[[RunRecord, Sequence[Element]], None] = lambda record, parts: record.require_complete(None)
     save: Callable[[RunRecord, Sequence[Element]], list[SavedFile]] | None = None
-    confirmed: Confirmed | None = None
     is_local: bool = False
 
     @property
@@ -194,8 +181,8 @@ async def write_result(
         return 0
     if found.status == RunStatus.STOPPED:
         raise with_price(stopped(view.job), view)
-    if where.confirmed or found.earlier:
-        view = replace(view, paid_micro=(where.confirmed or found).paid_micro)
+    if found.earlier:
+        view = replace(view, paid_micro=found.paid_micro)
     parts = found.elements()
     record = RunRecord(origin := client.origin_of(view.job), parts)
     where.review(record, parts)
@@ -203,7 +190,7 @@ async def write_result(
     if lack := record.find_logged_lack(b"".join(logs)):
         raise lack
     error = find_run_error(view, client.genesis.caps.limits, parts, b"".join(logs), origin)
-    facts = _trust_as_data(found, view, where) | remarks_as_data(record.notes(), logs)
+    facts = _trust_as_data(found, view) | remarks_as_data(record.notes(), logs)
     facts |= origin.runtime_as_data() if origin else {}
     if found.simulated and not (ran or output.json):
         render.note(tier_called(view.privacy).words.warning)
@@ -237,13 +224,10 @@ async def write_result(
         require_no_terminal(view.output_media if plaintext else "")
         render.say_bytes(
             live.rest("stdout", plaintext) if live else plaintext,
-            before_notes=ran or bool(saved or error or found.check_line or notes or where.confirmed),
+            before_notes=ran or bool(saved or error or found.check_line or notes),
         )
     _print_notes(notes, lacks_files=where.folder is not None and not saved and error is None)
-    if where.confirmed:
-        where.confirmed.print_summary(saved, rest, has_failed=error is not None)
-    else:
-        _print_summary(found, view, saved, rest, ran=ran, has_failed=error is not None)
+    _print_summary(found, view, saved, rest, ran=ran, has_failed=error is not None)
     _note_call(client, view, parts)
     return ended(error or where.find_save_error(saved, view.job), parts, where, output)
 
@@ -304,9 +288,9 @@ def ended(
     return own
 
 
-def _trust_as_data(found: Result, view: JobView, where: Destination) -> dict[str, Any]:
+def _trust_as_data(found: Result, view: JobView) -> dict[str, Any]:
     """Return JSON fields: if this client checked the result, who refuted it, simulated parts, and a model's split."""
-    facts: dict[str, Any] = dict(where.confirmed.facts) if where.confirmed else {}
+    facts: dict[str, Any] = {}
     if isinstance(found, ModelResult) or method_named(view.proof).is_checked_by_owner:
         facts |= {"checked": found.is_checked, "doubted": found.is_doubted}
     if isinstance(found, ModelResult) and view.agreed > 1:

@@ -10,7 +10,15 @@ from cyclopts import Parameter
 
 from quorate import errors
 from quorate.cli.hosts.tickets import find_ticket
-from quorate.cli.jobs.job_ids import JobArgument, OfPrivacy, batch_named, job_named, warn_of_copy, with_sender
+from quorate.cli.jobs.job_ids import (
+    JobArgument,
+    OfPrivacy,
+    batch_named,
+    find_agreed_copy,
+    job_named,
+    warn_of_copy,
+    with_sender,
+)
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import JOB_END_ERRORS, LOOKUP_ERRORS, SYSTEM_ERRORS, epilogue
 from quorate.cli.options.job_options import ResultOptions
@@ -124,9 +132,11 @@ def result(
             message = "a run with --on or --slurm takes none of --sealed, --exit-code, --skip-missing and --allow here"
             raise errors.ContradictoryOptions(message, field="job", fix="omit that option")
         return following.save_result(ticket, result_options.out, is_json=output.json)
-    if (job or not (sealed or privacy)) and (batch := batch_named(job)):
+    batch = batch_named(job) if job or not (sealed or privacy) else None
+    if batch and (agreed := find_agreed_copy(batch)):
+        job = agreed
+    elif batch:
         from quorate.cli.jobs import batch_commands
-        from quorate.client.batches.records import BatchKind
 
         if batch.read_order().checkpoint_exit_code:
             from quorate.cli.jobs.chain_results import show_result
@@ -137,13 +147,6 @@ def result(
             return show_result(
                 batch, _choose_destination(result_options), output, accepts_partial=result_options.partial
             )
-        if batch.read_order().kind is BatchKind.JOB:
-            from quorate.cli.jobs.confirmed_job import deliver_confirmed
-
-            if sealed or privacy or result_options.partial:
-                message = "a confirmed result takes none of --sealed, --privacy and --partial"
-                raise errors.ContradictoryOptions(message, field="job", fix="omit that option")
-            return deliver_confirmed(batch, _choose_destination(result_options), output)
         if sealed or privacy or result_options != LATER_AS_USUAL:
             message = (
                 "a batch saves its results where quorate submit was told to, and takes no other option than --json"
@@ -161,7 +164,8 @@ def result(
         view = await job_named(client, job, privacy)
         if sealed:
             return await _print_sealed(view, output)
-        warn_of_copy(view)
+        if batch is None:
+            warn_of_copy(view)
         if job is None:
             _note_owning_batch(view.job)
         origin = client.origin_of(view.job)
@@ -233,7 +237,7 @@ def receipt(
     For a native job, the package list is written beside it as receipt.packages.
 
     A chain of --checkpoint-exit-code has one receipt for all its segments. For a batch, --out is a directory (default:
-    receipts), which gets one for each run. With --proof confirm, that directory gets a receipt for each copy.
+    receipts), which gets one for each run.
 
     Parameters
     ----------
@@ -257,14 +261,14 @@ def receipt(
 
         return export_job(job, export.bundle, export.disclose, export.allow, privacy, output)
     batch = None if evm or privacy else batch_named(job)
-    if batch and batch.read_order().confirm:
-        from quorate.cli.jobs.confirmed_copies import write_copy_receipts
-
-        return write_copy_receipts(batch, out, output)
     if batch and batch.read_order().checkpoint_exit_code:
         from quorate.cli.jobs.chain_results import write_receipts
 
         return write_receipts(batch, out, output)
+    if batch:
+        from quorate.cli.jobs.batch_receipts import write_job_receipts
+
+        return write_job_receipts(batch, out, output)
     if not evm:
         return _write_receipt(job, out, privacy, output)
     from quorate.cli.jobs.evm import write_for_evm

@@ -16,7 +16,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from typing import IO
 
-from quorate.client.batches.copy_store import CopyStore
+from quorate.client.batches import old_copies
 from quorate.client.batches.login_sessions import move_out_of_login
 from quorate.client.batches.records import (
     ENVIRONMENT_FILE,
@@ -28,7 +28,6 @@ from quorate.client.batches.records import (
     StoredError,
 )
 from quorate.client.blocking import connect
-from quorate.client.keys.keyring import keyring_of
 from quorate.errors import PolicyRefused, QuorateError, UnknownJob, UserError, WorldError
 from quorate.files.operating_system import build_detached_options, open_locked
 from quorate.files.private import replace_file
@@ -113,6 +112,10 @@ def await_start(batch: Batch, feeder: subprocess.Popen[bytes]) -> None:
 def resume(batch: Batch) -> bool:
     """Start the feeder again if a kill or a reboot has ended it, and return whether that was so. For a batch that has
     stopped, record what its last jobs have cost instead."""
+    if old_copies.has_copies(batch):
+        with try_lock(batch) as lock:
+            if lock:
+                old_copies.convert(batch)
     state = batch.read_activity().state
     if state == "stopped":
         with try_lock(batch) as lock:
@@ -155,21 +158,18 @@ def record_last_jobs(batch: Batch) -> None:
 
     Their runs keep their keys, so that the next `submit` fetches the results for free.
     """
-    with contextlib.suppress(WorldError, UserError):
-        settle_copies(batch, cancels=False)
     runs: dict[str, list[BatchRun]] = defaultdict(list)
     for run in batch.list_unsettled_runs():
         runs[run.key].append(run)
     if not runs:
         return
-    keyring = keyring_of(batch.home)
     # While the node cannot be asked, the batch's progress counts these jobs as unsettled.
     with contextlib.suppress(WorldError, UserError), connect(batch.home) as compute:
         for key, shared in runs.items():
             view = None
-            if job := keyring.job_under(key):
+            if job := batch.find_job(key):
                 with contextlib.suppress(UnknownJob):  # the feeder ended before the node had the job
-                    view = compute.status(job.hex())
+                    view = compute.status(job)
             if view is None:
                 batch.record_key([run.place for run in shared], "", shared[0].redraws)
             elif view.settled:
@@ -194,61 +194,23 @@ def cancel_batch(batch: Batch) -> BatchProgress:
     with stop_feeder(batch):
         if batch.read_activity().state != "ended":
             try:
+                old_copies.convert(batch, cancels=True)
                 cancel_jobs(batch, batch.list_runs(("waiting", "running")))
-                settle_copies(batch, cancels=True)
             except WorldError as error:
                 error.extend_fix("the batch starts no more jobs, but cancel it again to stop those under way")
                 raise
             batch.update_activity(state="cancelled", waits_for="", error=None)
             if batch.read_order().kind is BatchKind.JOB:  # no command continues it
-                release_inputs(batch)
+                old_copies.release_inputs(batch)
     return batch.read_progress()
-
-
-def settle_copies(batch: Batch, *, cancels: bool) -> None:
-    """Record the prices of a confirmed batch's open jobs that have ended. The caller holds the batch's lock.
-
-    A job with a result stays open, so that a later feeder collects its claim. Each draw stays as it is.
-    """
-    store = CopyStore(batch)
-    if not (copies := store.list_open_copies()):
-        return
-    keyring = keyring_of(batch.home)
-    with connect(batch.home) as compute:
-        views = {}
-        for copy in copies:
-            if job := copy.job or (keyring.job_under(copy.key) or b"").hex():
-                with contextlib.suppress(UnknownJob):  # the feeder ended before the node had the job
-                    views[copy.key] = compute.cancel(job) if cancels else compute.status(job)
-            if copy.key not in views:
-                store.forget_copy(copy.key)
-        if cancels:
-            views = dict(zip(views, compute.wait_all([view.job for view in views.values()]), strict=True))
-    for key, view in views.items():
-        if view.settled:
-            batch.record_payment(view.job, view.paid_micro)
-            if view.state == "cancelled":
-                store.forget_copy(key)
-
-
-def release_inputs(batch: Batch) -> None:
-    """Remove the drafts and the large inputs of a confirmed batch that needs no further copy."""
-    store = CopyStore(batch)
-    with contextlib.suppress(WorldError, UserError):  # this only frees space
-        store.remove_drafts()
-        if names := [name for name in keyring_of(batch.home).data_names() if name.startswith(store.data_prefix)]:
-            with connect(batch.home) as compute:
-                for name in names:
-                    compute.remove_data(name)
 
 
 def cancel_jobs(batch: Batch, runs: Sequence[BatchRun]) -> None:
     """Cancel the jobs of these runs, and record their prices. The caller holds the batch's lock."""
-    keyring = keyring_of(batch.home)
     places: dict[str, list[int]] = {}
     for run in runs:
-        if run.key and (job := keyring.job_under(run.key)):
-            places.setdefault(job.hex(), []).append(run.place)
+        if run.key and (job := batch.find_job(run.key)):
+            places.setdefault(job, []).append(run.place)
     jobs = []
     with connect(batch.home) as compute:
         for name in places:

@@ -18,10 +18,12 @@ import msgspec
 
 from quorate import errors
 from quorate.client.draft import Draft
+from quorate.client.drafting.defaults import CONFIRM
 from quorate.client.records.draft_origin import Origin
 from quorate.client.results.array_elements import Element
 from quorate.client.results.chunk_ends import CallRun
 from quorate.files.private import make_private_folder, open_private_replacement, replace_file, world_error
+from quorate.model.units import AMOUNT_MAX
 
 SPAWN_AGAIN = "call spawn_map again with the same arguments; it runs only what is missing"
 _UNSTORED_FIELDS = ("on_unsent", "lanes", "request", "split")
@@ -64,11 +66,15 @@ def define_stored_draft() -> type[msgspec.Struct]:
     """Return the type that decodes what `list_stored_fields` returns. Each field is optional."""
     types = typing.get_type_hints(Draft, localns={"RunRequest": Any})
     fields = [(name, kind, msgspec.UNSET) for name, kind in types.items() if name not in _UNSTORED_FIELDS]
-    return msgspec.defstruct("StoredDraft", fields)
+    return msgspec.defstruct("StoredDraft", [*fields, ("copies", int, msgspec.UNSET)])
 
 
 def read_stored_fields(stored: msgspec.Struct) -> dict[str, Any]:
-    return {name: value for name, value in msgspec.structs.asdict(stored).items() if value is not msgspec.UNSET}
+    values = {name: value for name, value in msgspec.structs.asdict(stored).items() if value is not msgspec.UNSET}
+    if copies := values.pop("copies", 0):  # release 0.8.0 stored the draft of one unchecked copy
+        values["proof"] = msgspec.structs.replace(CONFIRM, replicas=copies)
+        values["budget_micro"] = min(AMOUNT_MAX, copies * values["budget_micro"])
+    return values
 
 
 class MapStore:

@@ -19,8 +19,6 @@ import msgspec
 
 from quorate import errors
 from quorate.api.error_codes import error_named, problem_of
-from quorate.client.batches.confirm_progress import ConfirmProgress
-from quorate.client.batches.confirm_terms import ConfirmTerms
 from quorate.client.batches.sweeps import Sweep
 from quorate.client.formatting.units import age, plural
 from quorate.client.keys.keyring import keyring_of
@@ -41,6 +39,8 @@ DATABASE = "batch.sqlite"
 ENVIRONMENT_FILE = "environment.json"
 CONFIRMED_ORDER = "confirmed order"
 """The name under which release 0.8.0 stored the order of a confirmed batch."""
+JOB_KEY = "job:"
+"""Stands before the id of a job whose idempotency key is not known, in place of that key."""
 BUSY_S = 60
 ESTIMATE_RUNS_MIN = 5
 """The end of a batch is estimated only after this many runs have ended."""
@@ -78,12 +78,20 @@ class BatchKind(Enum):
     CHAIN = auto()
     """A single run that is a chain. The batch's database has its result."""
     JOB = auto()
-    """A single run with the proof `confirm`. The node has its result."""
+    """A single run that release 0.8.0 has confirmed with copies. The node has its result."""
 
     @property
     def saves_elements(self) -> bool:
         """Whether each run's files are saved in a directory of their own below `elements/`."""
         return self not in (BatchKind.CALLS, BatchKind.CHAIN, BatchKind.JOB)
+
+
+class Copies(msgspec.Struct, frozen=True):
+    copies: int
+
+
+class CopyTerms(msgspec.Struct, frozen=True):
+    pool: Copies
 
 
 class BatchOrder(msgspec.Struct, frozen=True, kw_only=True):
@@ -106,7 +114,8 @@ class BatchOrder(msgspec.Struct, frozen=True, kw_only=True):
     results: str
     proof: Proof
     operators: tuple[str, ...]
-    operators_min: int
+    operators_min: int = 0
+    """Only release 0.8.0 and earlier ones have set this, for the odds that they printed for a voted batch."""
     has_budget: bool
     most_micro: int
     run_most_micro: int = 0
@@ -119,8 +128,8 @@ class BatchOrder(msgspec.Struct, frozen=True, kw_only=True):
     seeds: str = ""
     table: str = ""
     """The values of --seeds and --each-row. The runs that they gave are stored as a `Sweep`."""
-    confirm: ConfirmTerms | None = None
-    """Set if the runs have copies in place of a vote (`client/batches/confirmer.py`)."""
+    confirm: CopyTerms | None = None
+    """Set if release 0.8.0 has begun the runs with copies (`old_copies.py`)."""
     variables: tuple[str, ...] = ()
     """The names of the user's variables that a script must not look for. A later shell may have others."""
     is_of_earlier_release: bool = True
@@ -181,8 +190,7 @@ class BatchRun(NamedTuple):
 
 class Activity(msgspec.Struct, frozen=True):
     """What the feeder is doing. `waits_for` says why it starts no job now, and `error` why it has stopped for good.
-    `notes` are remarks about the results. `done_before` runs were done at `submitted_ms`. The operators in `holders`
-    have held a job for a day."""
+    `notes` are remarks about the results. `done_before` runs were done at `submitted_ms`."""
 
     state: BatchState
     submitted_ms: int
@@ -190,16 +198,6 @@ class Activity(msgspec.Struct, frozen=True):
     waits_for: str = ""
     error: StoredError | None = None
     notes: tuple[str, ...] = ()
-    holders: tuple[str, ...] = ()
-
-    def list_notes(self) -> list[str]:
-        if not self.holders:
-            return list(self.notes)
-        note = (
-            f"a job waited a day for {some(sorted(self.holders))}, so later draws leave them out while two thirds of "
-            "the operators remain; the quoted odds with a third absent cover that"
-        )
-        return [note, *self.notes]
 
 
 class ChainProgress(msgspec.Struct, frozen=True):
@@ -212,14 +210,10 @@ class ChainProgress(msgspec.Struct, frozen=True):
     done: int
     agreed: int
     elapsed_ms: int
-    confirmed: int = 0
-    """With the proof `confirm`, this equals `done`."""
 
     def describe(self) -> str:
         """Return a line such as `segment 14; 13 agreed; 31 h`. One segment without a vote makes all unchecked."""
         verdict = "agreed" if self.agreed == self.done else "done, unchecked"
-        if self.confirmed:
-            verdict = "confirmed"
         if not self.segment:
             return f"{plural(self.done, 'segment')} {verdict}" if self.done else "no segment done"
         done = f"{self.done:,} {verdict}; " if self.done else ""
@@ -252,24 +246,10 @@ class BatchProgress(msgspec.Struct, frozen=True, kw_only=True):
     function: str = ""
     chain: ChainProgress | None = None
     unsettled_jobs: int = 0
-    confirmation: ConfirmProgress | None = None
 
     @property
     def is_over(self) -> bool:
         return self.state not in UNDER_WAY
-
-    @property
-    def is_provisional(self) -> bool:
-        return self.confirmation is not None and self.confirmation.provisional
-
-    def name_state(self, run: BatchRun) -> str:
-        """Return the word for the state of one of the runs."""
-        if run.state == "failed" and self.is_provisional:
-            return "provisionally failed"
-        if run.state != "done" or self.confirmation is None:
-            return run.state
-        state = self.confirmation.done_word
-        return f"{state}, corrected" if run.file in self.confirmation.corrected else state
 
 
 class Batch:
@@ -333,7 +313,17 @@ class Batch:
             raise self._explain_damage(f"its {name} is damaged") from None
 
     def read_order(self) -> BatchOrder:
-        return self._read_fact("order", BatchOrder, CONFIRMED_ORDER)
+        order = self._read_fact("order", BatchOrder, CONFIRMED_ORDER)
+        if order.confirm:  # it has the proof of one unchecked copy
+            proof = Proof(method="confirm", replicas=order.confirm.pool.copies, threshold=0, one_in=1)
+            return msgspec.structs.replace(order, proof=proof)
+        return order
+
+    def find_job(self, key: str) -> str:
+        """Return the job that was submitted under a run's `key`, or ""."""
+        if key.startswith(JOB_KEY):
+            return key.removeprefix(JOB_KEY)
+        return (keyring_of(self.home).job_under(key) or b"").hex()
 
     def read_sweep(self) -> Sweep:
         """Return the seeds or the rows, in the order of the runs. Only batches of those kinds have them."""
@@ -348,9 +338,6 @@ class Batch:
         if (after := msgspec.structs.replace(before, **changes)) != before:
             with self.transaction() as database:
                 database.execute("REPLACE INTO facts VALUES ('activity', ?)", (msgspec.json.encode(after),))
-        if after.state not in UNDER_WAY and before.state in UNDER_WAY:
-            with self.transaction() as database:  # the copies of a confirmed run are no longer under way
-                database.execute("UPDATE runs SET state = 'waiting' WHERE state = 'running' AND key = ''")
         if after.state not in UNDER_WAY:  # it may have secrets, and the next start stores it again
             (self.folder / ENVIRONMENT_FILE).unlink(missing_ok=True)
 
@@ -431,9 +418,6 @@ class Batch:
             found = {job for (job,) in database.execute(f"SELECT job FROM payments WHERE job IN ({marks})", jobs)}
             if len(found) < len(jobs):
                 found.update(job for (job,) in database.execute(f"SELECT job FROM runs WHERE job IN ({marks})", jobs))
-            if len(found) < len(jobs) and has_table(database, "open_copies"):
-                query = f"SELECT job FROM open_copies WHERE job IN ({marks})"
-                found.update(job for (job,) in database.execute(query, jobs))
         return found
 
     def read_progress(self) -> BatchProgress:
@@ -468,35 +452,11 @@ class Batch:
             directory=order.results,
             waits_for=waits_for,
             error=activity.error,
-            notes=tuple(dict.fromkeys((*notes, *activity.list_notes()))),
+            notes=tuple(dict.fromkeys((*notes, *activity.notes))),
             function=order.function,
             chain=self._read_chain_progress(order, activity, is_done=bool(done)),
-            unsettled_jobs=len({run.key for run in unsettled}) + self._count_open_copies(activity),
-            confirmation=self.read_confirmation(order, activity),
+            unsettled_jobs=len({run.key for run in unsettled}),
         )
-
-    def _count_open_copies(self, activity: Activity) -> int:
-        with self.transaction() as database:
-            if activity.state != "stopped" or not has_table(database, "open_copies"):
-                return 0
-            query = "SELECT COUNT(*) FROM open_copies WHERE job NOT IN (SELECT job FROM payments)"
-            return int(database.execute(query).fetchone()[0])
-
-    def read_confirmation(self, order: BatchOrder, activity: Activity) -> ConfirmProgress | None:
-        if order.confirm is None:
-            return None
-        with self.transaction() as database:
-            row = database.execute("SELECT json FROM facts WHERE name = 'confirmation'").fetchone()
-        found = ConfirmProgress(order.confirm.pool.copies, len(order.confirm.pool.operators))
-        if row:
-            found = msgspec.json.decode(row[0], type=ConfirmProgress)
-        # A chain goes on only from final results.
-        is_final = activity.state == "ended" or bool(order.checkpoint_exit_code)
-        return msgspec.structs.replace(found, provisional=not is_final)
-
-    def record_confirmation(self, progress: ConfirmProgress) -> None:
-        with self.transaction() as database:
-            database.execute("REPLACE INTO facts VALUES ('confirmation', ?)", (msgspec.json.encode(progress),))
 
     def read_segment_jobs(self) -> dict[str, list[str]]:
         """Return the jobs of the segments that count, by the digest of their run."""
@@ -533,12 +493,11 @@ class Batch:
         query = "SELECT COUNT(*), SUM(agreed > 1), SUM(elapsed_ms), MAX(ended_ms) FROM segments"
         with self.transaction() as database:
             done, agreed, elapsed_ms, ended_ms = (value or 0 for value in database.execute(query).fetchone())
-        confirmed = done if order.confirm else 0
         if order.kind is not BatchKind.CHAIN:
-            return ChainProgress(0, done, agreed, elapsed_ms, confirmed)
+            return ChainProgress(0, done, agreed, elapsed_ms)
         if activity.state in UNDER_WAY:
             elapsed_ms += max(0, now_ms() - max(ended_ms, activity.submitted_ms))
-        return ChainProgress(done if is_done else done + 1, done, agreed, elapsed_ms, confirmed)
+        return ChainProgress(done if is_done else done + 1, done, agreed, elapsed_ms)
 
 
 def has_table(database: sqlite3.Connection, name: str) -> bool:

@@ -11,19 +11,14 @@ from typing import IO, Literal, NamedTuple
 
 import msgspec
 
-from quorate.client.batches import batch_process
-from quorate.client.batches.confirm_terms import ConfirmTerms, build_pool
-from quorate.client.batches.copy_store import CopyStore
+from quorate.client.batches import batch_process, old_copies
 from quorate.client.batches.login_sessions import describe_logout
 from quorate.client.batches.records import ID_CHARACTERS, UNFINISHED, Batch, BatchOrder, BatchRun, open_batch
 from quorate.client.batches.sweeps import Sweep
 from quorate.client.batches.terms import compute_batch_most_micro
-from quorate.client.blocking import Quorate
-from quorate.client.drafting.defaults import Fitted
 from quorate.errors import WorldError
 from quorate.home import processes
 from quorate.home.paths import RESTORED_BATCH
-from quorate.verify.confirmation.state import Pool
 
 
 class BatchRequest(ABC):
@@ -34,8 +29,6 @@ class BatchRequest(ABC):
     variables: Sequence[str] = ()
     """The names of the environment variables whose values the user has passed to the program."""
     sweep: Sweep | None = None
-    is_forced = False
-    """Whether the earlier results are discarded."""
 
     @abstractmethod
     def require_same(self, batch: Batch) -> None:
@@ -72,12 +65,12 @@ def launch_batch(request: BatchRequest) -> Launch:
         if lock is None:
             request.require_same(batch)
             return Launch(batch, "running")
+        if batch.exists() and not old_copies.convert(batch, cancels=True):
+            raise WorldError(f"the copies of batch {batch.id} have not ended", field="job", fix="try again")
         runs = request.plan(batch)
         if runs is None:
             return Launch(batch, "ended")
         order = request.store(batch, runs)
-        if order.confirm and batch.exists() and any(run.state in UNFINISHED for run in runs):
-            _renew_pool(batch, order.confirm.pool, is_forced=request.is_forced)
         feeder = start_batch(batch, lock, order, runs, request.variables, request.sweep)
         request.report_start(batch, runs)
     batch_process.await_start(batch, feeder)
@@ -85,29 +78,6 @@ def launch_batch(request: BatchRequest) -> Launch:
         return Launch(batch, "started")
     nodes = [process.pid for process in processes.recorded(batch.home) if processes.is_alive(process)]
     return Launch(batch, "started", describe_logout(feeder.pid, nodes, batch.id))
-
-
-def _keeps_pool(batch: Batch, *, is_forced: bool) -> bool:
-    """An unfinished batch keeps its pool, draws and verdicts, so that a liar gains nothing by making it stop."""
-    return batch.exists() and not is_forced and batch.read_activity().state != "ended"
-
-
-def _renew_pool(batch: Batch, pool: Pool, *, is_forced: bool) -> None:
-    if not _keeps_pool(batch, is_forced=is_forced):
-        batch_process.settle_copies(batch, cancels=True)
-        store = CopyStore(batch)
-        store.restart(keeps_runs=not is_forced)
-        store.begin(pool)
-
-
-def choose_confirm_terms(
-    compute: Quorate, fitted: Fitted, batch: Batch | None, *, is_forced: bool = False
-) -> ConfirmTerms:
-    """Return the terms for runs like this one, with the pool of the batch if that goes on. Raises CohortTooLarge."""
-    draft = fitted.draft
-    standing = CopyStore(batch).read_standing() if batch and _keeps_pool(batch, is_forced=is_forced) else None
-    pool = standing.pool if standing else build_pool(fitted.quote.offers, compute.providers().providers, draft.copies)
-    return ConfirmTerms(pool, draft.program, draft.limits, draft.scratch_bytes)
 
 
 @contextlib.contextmanager
@@ -147,10 +117,7 @@ def start_batch(
         paid_micro = sum(batch.read_payments().values())
     if not order.has_budget:
         are_chains = bool(order.checkpoint_exit_code)
-        # Until a confirmed batch has ended, any of its runs may need more copies.
-        is_provisional = order.confirm and not are_chains and _keeps_pool(batch, is_forced=False)
-        count = len(runs if is_provisional else unfinished)
-        more_micro = compute_batch_most_micro(count, order.run_most_micro, are_chains=are_chains, confirm=order.confirm)
+        more_micro = compute_batch_most_micro(len(unfinished), order.run_most_micro, are_chains=are_chains)
         order = msgspec.structs.replace(order, most_micro=paid_micro + more_micro)
     batch_process.store_environment(batch, variables)
     batch.begin(order, runs, sweep)

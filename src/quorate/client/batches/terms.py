@@ -2,46 +2,72 @@
 
 from __future__ import annotations
 
-from typing import TypedDict
+import dataclasses
 
-from quorate.client.batches.confirm_terms import ConfirmTerms, add_price_margin, count_jobs_max
+from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted
-from quorate.model.demands import Proof
-from quorate.model.responses.views import Quote
-from quorate.verify.patient_odds import REDRAWS_MAX
+from quorate.model.responses.views import JobView, Quote
 
 SEGMENTS_DEFAULT = 10
 """Without a budget, a chain may cost as much as this many segments that use all of their limits."""
+REDRAWS_MAX = 3
+"""How many further jobs a run gets if its job has lost its providers."""
+CHECK_MARGIN = 2
+"""A check may cost this multiple of its quote, which leaves room for the fees of a long dispute."""
+AWAITED = "operators to come back online"
+OUTVOTED = "was outvoted, because its result differed from the accepted one"
 
 
-class VoteTerms(TypedDict):
-    """The fields of a `BatchOrder` that keep the odds of its first quote."""
-
-    proof: Proof
-    operators: tuple[str, ...]
-    operators_min: int
-
-
-def compute_most_micro(quote: Quote) -> int:
-    """Return the most that one job with this quote can cost."""
-    return quote.most_micro + quote.attempts_micro + quote.bond_fees_micro
+def compute_most_micro(fitted: Fitted) -> int:
+    """Return the most that this job can cost. For a check, that holds only for the draft from `limit_price`."""
+    draft, quote = fitted
+    quoted_micro = quote.most_micro + quote.attempts_micro + quote.bond_fees_micro
+    if not draft.proof.is_check:
+        return quoted_micro
+    return min(draft.budget_micro + draft.spare_micro, max(1, CHECK_MARGIN * quoted_micro))
 
 
-def compute_batch_most_micro(
-    runs: int, run_most_micro: int, *, are_chains: bool = False, confirm: ConfirmTerms | None = None
-) -> int:
+def list_operators(quote: Quote) -> tuple[str, ...]:
+    return tuple(sorted({offer.operator for offer in quote.offers}))
+
+
+def limit_price(draft: Draft, most_micro: int) -> Draft:
+    """Return a draft that cannot cost more, although the escrow of a check may grow to the whole signed budget.
+
+    This changes only the spare, which may become negative, because the budget is a part of the draft's fingerprint.
+    """
+    return dataclasses.replace(draft, spare_micro=most_micro - draft.budget_micro) if draft.proof.is_check else draft
+
+
+def compute_batch_most_micro(runs: int, run_most_micro: int, *, are_chains: bool = False) -> int:
     """Return the default limit for the price of these runs. It has room for lost jobs, whose fees may be charged."""
     jobs = runs * SEGMENTS_DEFAULT if are_chains else runs
-    if confirm:
-        jobs = count_jobs_max(confirm.pool, jobs)
-        run_most_micro = add_price_margin(run_most_micro)
     return (jobs + REDRAWS_MAX) * run_most_micro if runs else 0
 
 
-def read_vote_terms(fitted: Fitted) -> VoteTerms:
-    quote = fitted.quote
-    return VoteTerms(
-        proof=fitted.draft.proof,
-        operators=tuple(sorted({offer.operator for offer in quote.offers})),
-        operators_min=max(quote.risk.thin_operators, quote.replicas) if quote.risk else 0,
-    )
+def describe_odds(quote: Quote, draft: Draft) -> str:
+    """Return the odds of many jobs like this one, or "". Only those of a check cover more than one job."""
+    if quote.risk is None or draft.is_here:
+        return ""
+    if draft.proof.is_check:
+        return quote.risk.sentence
+    return f"{quote.risk.sentence} This holds for one job; in many, patient colluders get more chances."
+
+
+def describe_readers(quote: Quote, draft: Draft) -> str:
+    """Return how many operators may come to read the input of a check, or "" if no more than its first ones."""
+    if not (draft.proof.is_check and draft.private and quote.risk) or quote.risk.operators <= draft.proof.replicas:
+        return ""
+    further = f"up to all {quote.risk.operators} in a dispute, or if some are away"
+    return f"{draft.proof.replicas} operators can read each input, and {further}"
+
+
+def describe_outvoted(view: JobView) -> list[str]:
+    """Return a note for each operator that the job has outvoted. It is the same for all of that operator's jobs."""
+    return [f"{operator} {OUTVOTED}" for operator in view.outvoted]
+
+
+def describe_awaited(views: list[JobView]) -> str:
+    """Return the operators without which some of these jobs can have no result, in words, or ""."""
+    names = sorted({operator for view in views for operator in view.awaited})
+    return f"{AWAITED}: {', '.join(names)}" if names else ""

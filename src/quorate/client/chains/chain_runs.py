@@ -15,6 +15,7 @@ import msgspec
 
 from quorate import errors
 from quorate.client.batches.records import Batch, BatchKind
+from quorate.client.batches.terms import REDRAWS_MAX, describe_outvoted
 from quorate.client.blocking import Quorate
 from quorate.client.chains import rules
 from quorate.client.chains.store import TERMS, Chain, SegmentRow, create_tables, list_chains
@@ -34,6 +35,7 @@ from quorate.client.user_text.user_warnings import describe_refutation
 from quorate.crypto.segment_links import tag_input
 from quorate.market.amount_formatting import in_credits
 from quorate.model.demands import Proof
+from quorate.model.job_listing import is_copy
 from quorate.model.job_parts.dataset import DataSet
 from quorate.model.responses.views import JobView
 from quorate.model.runs.output import Output
@@ -42,7 +44,6 @@ from quorate.model.runs.workspace import RunInput
 from quorate.model.serialization.codec import decode
 from quorate.model.units import HOUR_MS
 from quorate.verify.methods import method_of
-from quorate.verify.patient_odds import REDRAWS_MAX
 
 SEGMENT_ERRORS = (
     *(errors.JobError, errors.PeerError, errors.ResultGone),
@@ -132,17 +133,15 @@ def _note_first_failure_s(job: str) -> float:
     return time.monotonic()
 
 
-def _hold_state(compute: Quorate, view: JobView, name: str, element: Element, *, is_copy: bool) -> DataSet:
+def _hold_state(compute: Quorate, view: JobView, name: str, element: Element) -> DataSet:
     """Return the large files of a segment's result as the data set `name`. Raises UndeliveredResultError."""
     try:
         data = compute.add_result_data(view.job, name)
         # No `next` tag covers the chunks of the last segment, so a minority could have spoiled them. The tag of a copy
-        # is one provider's word.
-        if element.ok or is_copy:
+        # (`old_copies.py`) is one provider's word.
+        if element.ok or is_copy(view.name, view.proof):
             verify_large_files(element.files)
     except (errors.NotFinished, errors.BadCommitment, errors.ResultGone) as error:
-        if is_copy:
-            raise UndeliveredResultError(error.message) from None
         # An absent member may return with the files, or with the true list of chunks. The feeder waits out this error.
         began_s = _note_first_failure_s(view.job)
         if not isinstance(error, errors.ResultGone) and 1000 * (time.monotonic() - began_s) < STATE_WAIT_MS:
@@ -183,16 +182,11 @@ class ChainWork(RunWork):
     """The chains of a batch. A run needs one job after the other, until its program succeeds or fails."""
 
     drafts: ChainDrafts
-    builds_on_results = True
 
     def __init__(self, drafts: ChainDrafts, results: RunResults, batch: Batch) -> None:
         super().__init__(drafts, results)
         self._batch = batch
         self._order = batch.read_order()
-
-    def name_job(self, place: int) -> str:
-        chain = self.drafts.chains[place]
-        return f"{chain.run} {chain.count_segments() + (not chain.is_finished())}"
 
     def select_waiting(self, parts: list[Part]) -> list[Part]:
         """Put the chains that have begun first, so that none waits behind a run whose file the user has changed."""
@@ -247,13 +241,10 @@ class ChainWork(RunWork):
         try:
             counts = (latest and latest.job == started.job) or self._add_segment(compute, chain, runs)
         except UndeliveredResultError:
-            if not self._order.confirm:  # a copy is tried again, in case its provider was only away
-                with contextlib.suppress(errors.UnknownJob, errors.ResultGone):
-                    compute.remove_large_files(started.job)
+            with contextlib.suppress(errors.UnknownJob, errors.ResultGone):
+                compute.remove_large_files(started.job)
             raise
         except SEGMENT_ERRORS as error:
-            if self._order.confirm and isinstance(error, errors.PeerError | errors.ResultGone):
-                raise  # only this copy is at fault, so another one is tried
             self.results.endings[place] = Ending(None, error, started.job)
             return self._stop_chain(compute, chain, self.results.endings[place])
         outputs = []
@@ -271,6 +262,9 @@ class ChainWork(RunWork):
         for line in joined.list_notes():
             self.results.add_note(place, line)
         return [] if counts else self._stop_chain(compute, chain, self.results.endings[place])
+
+    def _note_outvoted(self, view: JobView) -> None:
+        """Note none, because the chain has stored those of each segment."""
 
     def _keep_remarks(self, place: int, remarks: list[Remark]) -> None:
         """Keep none, because the chain has stored those of each segment."""
@@ -301,7 +295,7 @@ class ChainWork(RunWork):
         has_large = bool(result.large_files())
         # The last segment too counts only once the node has its files, because the state before it is then removed.
         name = f"{chain.data_prefix}{number}"
-        data = _hold_state(compute, view, name, element, is_copy=bool(self._order.confirm)) if has_large else None
+        data = _hold_state(compute, view, name, element) if has_large else None
         if element.ok:
             draft = dataclasses.replace(draft, input=b"", module=b"")
         else:
@@ -310,7 +304,9 @@ class ChainWork(RunWork):
             chain.add_paths(element)
             chain.add_notes(rules.list_date_notes(draft, following))
             draft = following
-        row = SegmentRow(number, view.job, view.agreed, view.elapsed_ms, view.ended_ms, state, has_large, element.ok)
+        chain.add_notes({line: line for line in describe_outvoted(view)})
+        agreed = self._order.proof.replicas if is_copy(view.name, view.proof) else view.agreed
+        row = SegmentRow(number, view.job, agreed, view.elapsed_ms, view.ended_ms, state, has_large, element.ok)
         is_saved_now = element.ok and bool(self.drafts.runs)
         printed = rules.build_segment_output(element, log, output)
         chain.add(row, printed, compute.receipt(result.job), draft, None if is_saved_now else output)

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import msgspec
 
-from quorate.client.batches.copy_store import CopyStore
 from quorate.client.batches.records import Batch
 from quorate.client.chains.store import Chain
 
 
 class SegmentView(msgspec.Struct, frozen=True):
-    """A segment that counts is `agreed`, `confirmed`, or `unchecked`. The one after those has the state of the run.
+    """A segment that counts is `agreed` or `unchecked`. The one after those has the state of the run.
     `elapsed_ms` and `paid_micro` are None until they are known."""
 
     number: int
@@ -24,14 +23,12 @@ class SegmentView(msgspec.Struct, frozen=True):
 def list_segments(batch: Batch, limit: int) -> list[SegmentView]:
     """Return the latest `limit` segments of the batch's only chain, oldest first."""
     (run,) = batch.list_runs()
-    payments = dict(batch.read_payments())
-    for confirmed in CopyStore(batch).read_runs().values():  # a segment costs what all of its copies do
-        jobs = [claim.job for claim in confirmed.claims]
-        payments |= dict.fromkeys(jobs, sum(payments.get(job, 0) for job in jobs))
-    alone = "confirmed" if batch.read_order().confirm else "unchecked"
+    payments = batch.read_payments()
     rows = Chain(batch, run.digest).list_latest(limit)
     views = [
-        SegmentView(row.number, "agreed" if row.agreed > 1 else alone, row.job, row.elapsed_ms, payments.get(row.job))
+        SegmentView(
+            row.number, "agreed" if row.agreed > 1 else "unchecked", row.job, row.elapsed_ms, payments.get(row.job)
+        )
         for row in rows
     ]
     if not (rows and rows[-1].is_last):

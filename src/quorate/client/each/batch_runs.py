@@ -11,6 +11,7 @@ from pathlib import Path
 
 from quorate import errors
 from quorate.client.batches.records import Batch, BatchKind, BatchRun, RunState, StoredError
+from quorate.client.batches.terms import describe_awaited
 from quorate.client.blocking import Quorate
 from quorate.client.each.file_results import UNCHECKED_FOLDER, Ending
 from quorate.client.each.pacing import BatchPacing
@@ -19,10 +20,10 @@ from quorate.client.each.run_window import LACKING_FILES, RunWindow
 from quorate.client.each.run_work import RunWork, StartedRuns
 from quorate.client.functions.map_progress import MapProgress
 from quorate.client.functions.part_window import Part
-from quorate.client.keys.keyring import keyring_of
 from quorate.client.results.result_files import describe_folded
 from quorate.files.operating_system import IS_WINDOWS, sync_folder
 from quorate.files.private import sync_descriptor, world_error
+from quorate.model.responses.views import JobView
 from quorate.model.units import MicroCredits
 
 NOTES_MAX = 20
@@ -49,13 +50,14 @@ def feed_batch(compute: Quorate, batch: Batch, work: RunWork, is_wanted: Callabl
     while not window.is_over:
         if not is_wanted():
             return
-        running = {view.job for view in window.advance_batch(compute) if view.state == "running"}
+        unfinished = window.advance_batch(compute)
+        running = {view.job for view in unfinished if view.state == "running"}
         begun = (started for started in window.running if started.job in running and started.job not in known)
         batch.record_states((place, "running", one.job, None) for one in begun for place in one.part.places)
         known = running
         window.jobs.clear()  # a batch never reads this list, which would grow with its runs
         notes = tuple(sorted(work.noted)[:NOTES_MAX])
-        batch.update_activity(waits_for=_describe_wait(window, pacing), notes=notes, holders=pacing.pool.holders)
+        batch.update_activity(waits_for=_describe_wait(window, pacing, unfinished), notes=notes)
     if batch.read_order().kind.saves_elements:
         with contextlib.suppress(errors.WorldError):  # `result` tries again, and reports the error
             write_batch_index(batch)
@@ -66,13 +68,11 @@ def feed_batch(compute: Quorate, batch: Batch, work: RunWork, is_wanted: Callabl
         batch.update_activity(state="ended", waits_for="")
 
 
-def _describe_wait(window: RunWindow, pacing: BatchPacing) -> str:
+def _describe_wait(window: RunWindow, pacing: BatchPacing, unfinished: list[JobView]) -> str:
     if window.stopped_by:
         return f"its last jobs, and then stops: {window.stopped_by.message}"
-    if not window.has_waiting_runs:
-        return ""
-    if pacing.pool.shortage:
-        return f"providers: {pacing.pool.shortage}"
+    if (awaited := describe_awaited(unfinished)) or not window.has_waiting_runs:
+        return awaited
     if window.held_by:
         return f"the next job to become possible: {window.held_by.message}"
     return FEW_CREDITS if pacing.is_short_of_credits else ""
@@ -92,12 +92,11 @@ class BatchStore:
         for run in self._batch.list_runs(("waiting", "running")):
             by_key[run.key].append(run)
         unsent = by_key.pop("", [])
-        keyring = keyring_of(self._batch.home)
         running = []
         for key, runs in by_key.items():
-            job = keyring.job_under(key)
+            job = self._batch.find_job(key)
             try:
-                view = compute.status(job.hex()) if job else None
+                view = compute.status(job) if job else None
             except errors.UnknownJob:
                 view = None
             if view is None:

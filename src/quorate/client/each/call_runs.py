@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -70,9 +70,6 @@ class CallWork(RunWork):
         self._facts = self._store.read_facts()
         super().__init__(StoredDrafts(self._store), RunEndings())
 
-    def name_job(self, place: int) -> str:
-        return f"call{place}"
-
     def explain_refusal(self, error: errors.UnaffordableJob) -> errors.UnaffordableJob:
         error.fix = RAISE_BUDGET
         return error
@@ -81,13 +78,9 @@ class CallWork(RunWork):
         with errors.ReplaceFix(errors.UnsentFiles, fix=LIST_FILES):
             return super().read(compute, started, result)
 
-    def keep_receipts(self, compute: Quorate, jobs: Iterable[str]) -> None:
-        if self._facts.receipts:
-            for job in jobs:
-                save_receipt(compute, job, Path(os.fsdecode(self._facts.receipts)))
-
     def accept(self, compute: Quorate, started: StartedRuns, runs: OpenedRuns, *, has_budget: bool) -> list[Part]:
-        self.keep_receipts(compute, [started.job])
+        if self._facts.receipts:
+            save_receipt(compute, started.job, Path(os.fsdecode(self._facts.receipts)))
         return super().accept(compute, started, runs, has_budget=has_budget)
 
     def _keep(

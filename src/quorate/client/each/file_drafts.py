@@ -33,7 +33,7 @@ from quorate.model.runs.run_settings import SETTINGS_FILE, RunSettings
 from quorate.model.runs.step_array import ELEMENTS_FOLDER, PLACEHOLDER
 from quorate.model.runs.workspace import NO_WORKSPACE, PACKAGES, RUN_INPUT, RunFile, RunInput, path_problem
 from quorate.model.serialization.codec import decode, encode
-from quorate.model.units import KIB
+from quorate.model.units import KIB, Digest
 from quorate.scripts.excluded_files import match_files
 from quorate.scripts.job_files import FoundFile, named_as, read_files
 from quorate.scripts.languages.python.starter import starter_settings
@@ -215,13 +215,11 @@ class FileDrafts:
         }
         self._arrays: dict[int, Draft] = {}
         self._script_digest = self._hash_script()
-        # Budget and timeouts do not change a result, so raising them must not repeat the finished runs.
-        timeouts = msgspec.structs.replace(template.timeouts, match_ms=1, transfer_ms=1, verify_ms=1, wait_ms=0)
-        plain = replace(template, budget_micro=0, timeouts=timeouts, expires_in_ms=0, local_files=())  # type: ignore[arg-type]
         # Large files count by their content, and not by their dates. The program of a container names its image.
         large, _ = split_off_image(template.local_files)
         large_contents = [one.path.encode() + hash_file(one.source) for one in large]
-        self.identity = digest("draft", plain.fingerprint, *large_contents)
+        self._large_contents = large_contents
+        self.identity = self.identify(template)
         for run in runs:
             self._require_room(run)
         self.code = self._digest_code(large_contents)
@@ -233,6 +231,13 @@ class FileDrafts:
         """Whether the runs are chains with --skip-missing, which their names omit too."""
         self._submitted_settings: str | None = None
         self._identify_earlier: Callable[[], bytes] = lambda: self.identity
+
+    def identify(self, template: Draft) -> Digest:
+        """Return the `identity` that the runs would have with this template, which has the same files."""
+        # Budget and timeouts do not change a result, so raising them must not repeat the finished runs.
+        timeouts = msgspec.structs.replace(template.timeouts, match_ms=1, transfer_ms=1, verify_ms=1, wait_ms=0)
+        plain = replace(template, budget_micro=0, timeouts=timeouts, expires_in_ms=0, local_files=())  # type: ignore[arg-type]
+        return digest("draft", plain.fingerprint, *self._large_contents)
 
     @cached_property
     def names(self) -> list[str]:

@@ -5,9 +5,9 @@ from __future__ import annotations
 import contextlib
 import os
 import time
-from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Sequence
 from dataclasses import replace
-from functools import cached_property, partial
+from functools import cached_property
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
@@ -21,7 +21,6 @@ from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import list_contents, measure_content
 from quorate.client.results.result_files import OwnRules, SavedFile, describe_unreplaced, save_files
 from quorate.client.results.run_entries import list_entries, move_entries
-from quorate.client.results.tree_entries import Entry, hash_entry
 from quorate.client.results.unchecked import Unchecked
 from quorate.client.results.unchecked_saving import keep_unchecked
 from quorate.crypto.digests import blob_digest
@@ -46,8 +45,8 @@ class SavedRun(msgspec.Struct, frozen=True):
 
     `name` is the run's digest, or empty if the run has to be repeated. `settings` is the digest of its time zone and
     environment, which releases before 0.7.0 did not record. Only a chain has a digest of its `packages`, and records
-    whether it `skips_missing` files. Until a confirmed batch has ended, `provisional_job` names the result's job.
-    While such a batch writes a result, `unfinished` has the SHA-256 of each file that it is about to write.
+    whether it `skips_missing` files. Release 0.8.0 named the `provisional_job` of a result that its
+    batch could still correct, and noted the SHA-256 of each file that it was about to write in `unfinished`.
     `code` is the digest of what all runs of its command shared, and `inputs` has the absolute paths of its own files.
     `tree` is the digest of its inputs' modes and links, which releases before 0.9.0 did not record.
     """
@@ -102,9 +101,6 @@ class FileResults:
         """Each run's share of the price of the job that has given its result."""
         self.removed_count = 0
         """The number of earlier result files that were deleted for runs that have now failed."""
-        self.may_be_outvoted = False
-        """Whether a result may have to make way for another, even when only some of its files are written."""
-        self.are_provisional = False
         self._drafts = drafts
         self._out = out
         self._journal = journal
@@ -127,7 +123,7 @@ class FileResults:
     def list_missing(self, *, is_forced: bool, own_jobs: Container[str] = ()) -> list[int]:
         """Return the places of the runs that have no saved result, those with the largest files first.
 
-        A provisional result counts only for the batch that can still correct it, which has used the `own_jobs`.
+        A provisional result counts only for the batch whose copies have agreed on it, in its `own_jobs`.
         """
         missing = []
         for place, wanted in enumerate(self._drafts.runs):
@@ -187,7 +183,7 @@ class FileResults:
         own = {file.local.path: file.name for file in self._drafts.runs[place].files}
         rules = self._rules._replace(renamed_inputs=own)
         with ReplaceFix(DiskFull, InvalidField, fix=fix):
-            saved = save_files(files, self._out, rules=rules, before=partial(self._record_plan, folder, files))
+            saved = save_files(files, self._out, rules=rules)
         error = error or describe_unreplaced(saved, "run the command again with --out NEW_DIRECTORY")
         written = [file.place for file in saved if file.how != "withheld"]
         stamps = {relative_path(path, self._locate(folder)): _stamp(path) for path in written}
@@ -196,34 +192,23 @@ class FileResults:
         is_done = error is None and not any(file.how in ("withheld", "beside") and not file.is_folded for file in saved)
         name = self._drafts.names[place] if is_done else ""
         terms = (self._drafts.settings, self._drafts.packages.get(place, ""), self._drafts.skips_missing)
-        run = SavedRun(folder, name, stamps, paid_micro, *terms, provisional_job=job if self.are_provisional else "")
+        run = SavedRun(folder, name, stamps, paid_micro, *terms)
         inputs = tuple(os.fsencode(os.path.abspath(file.name)) for file in self._drafts.runs[place].files)
         run = msgspec.structs.replace(run, code=self._drafts.code, inputs=inputs, tree=self.trees[place])
         self._journal.add(run)
-        if self.may_be_outvoted:  # this process may have to replace these files too
-            self._journal.earlier[folder] = run
         self.prices_micro[place] = paid_micro
         self.saved += saved
         if element.unchecked:
             self.keep_unchecked(place, element.unchecked, job)
         self.endings[place] = Ending(replace(element, written=b"", files={}, record=b"", unchecked=None), error, job)
 
-    def _record_plan(self, folder: str, files: Mapping[str, Entry], planned: Iterable[SavedFile]) -> None:
-        """Without this record, the files of a lie that was saved in part would count as the user's, and would stay."""
-        if not self.may_be_outvoted:
-            return
-        hashes = {
-            relative_path(file.place, self._locate(folder)): hash_entry(files[file.path]).hex()
-            for file in planned
-            if file.how not in ("withheld", "same")
-        }
-        self._journal.earlier[folder] = SavedRun(folder, unfinished=hashes)
-        self._journal.add(self._journal.earlier[folder])
-
-    def make_final(self, jobs: Container[str]) -> None:
-        """Record that the results of these jobs are no longer provisional."""
-        runs = [run for run in self._journal.earlier.values() if run.provisional_job in jobs]
-        self._journal.add(*(msgspec.structs.replace(run, provisional_job="") for run in runs))
+    def settle_provisional(self, agreed_jobs: Container[str]) -> None:
+        """Make the provisional results of these jobs final, and remove those of the other runs."""
+        for run in (self._journal.earlier.get(wanted.folder) for wanted in self._drafts.runs):
+            if run and run.provisional_job and run.provisional_job in agreed_jobs:
+                self._journal.add(msgspec.structs.replace(run, provisional_job=""))
+            elif run and run.provisional_job:
+                _retire(self._list_intact(run))
 
     def add_note(self, place: int, line: str) -> None:
         self.notes.append(printable(f"for {self._drafts.runs[place].name}: {line}"))

@@ -9,15 +9,16 @@ import msgspec
 
 from quorate import errors
 from quorate.api.error_codes import error_named
-from quorate.client.batches.operator_pool import OperatorPool
 from quorate.client.batches.records import Batch
-from quorate.client.batches.terms import compute_most_micro
+from quorate.client.batches.terms import compute_most_micro, limit_price
 from quorate.client.blocking import Quorate
 from quorate.client.draft import Draft
-from quorate.client.drafting.defaults import Fitted
+from quorate.client.drafting.defaults import CONFIRM, Fitted
 from quorate.client.each.run_work import ARRAY_FUEL
 from quorate.client.functions.pacer import Pacer
+from quorate.model.demands import Proof
 from quorate.model.units import MicroCredits
+from quorate.verify.methods import VOTE
 
 PRICE_MARGIN = 16
 """A job's share of the budget also limits its fuel, so the share is at least this multiple of the highest price yet."""
@@ -64,6 +65,8 @@ class Pacing:
             left_micro = self.budget_micro - self._spent_micro - held_micro
             share_micro = min(left_micro, max(left_micro // jobs, self._find_least_share_micro()))
             draft = replace(draft, budget_micro=MicroCredits(max(1, share_micro)))
+            if draft.proof.is_check:  # only a named budget gets no spare for a dispute
+                draft = replace(draft, hold="named", spare_micro=0)
         fitted = compute.fit(draft)
         if fitted.quote.error == errors.UnaffordableJob.__name__ and self.budget_micro is not None:
             message = "the budget, which is for all runs together, does not cover the next job"
@@ -77,7 +80,7 @@ class Pacing:
         if self._announce:
             self._announce(fitted)
             self._announce = None
-        return fitted.draft.budget_micro
+        return fitted.draft.budget_micro + fitted.draft.spare_micro
 
     def _find_least_share_micro(self) -> int:
         """Return the part of the budget that a job needs. Until a price is known, that is all of it."""
@@ -85,14 +88,13 @@ class Pacing:
 
 
 class BatchPacing(Pacing):
-    """The rules for a batch, which also keeps the vote, the odds and the highest price that `submit` has printed."""
+    """The rules for a batch, which also keeps the proof and the highest price that `submit` has printed."""
 
     def __init__(self, batch: Batch, run_ms: int, is_wanted: Callable[[], bool]) -> None:
         self._order = order = batch.read_order()
         payments = batch.read_payments().values()
         super().__init__(order.most_micro if order.has_budget else None, sum(payments))
-        self.pool = OperatorPool(order.operators, order.operators_min, batch.read_activity().holders)
-        self.pacer = Pacer(self.pool, order.proof.replicas, run_ms)
+        self.pacer: Pacer = Pacer(order.proof, run_ms, order.operators)
         self.is_short_of_credits = False
         self._dearest_micro = max(payments, default=0)
         self._is_wanted = is_wanted
@@ -105,12 +107,16 @@ class BatchPacing(Pacing):
             fuel = min(draft.limits.fuel, ARRAY_FUEL_MAX // draft.elements)
             draft = replace(draft, limits=msgspec.structs.replace(draft.limits, fuel=fuel))
         # Left open, the vote would follow the providers that are online, and a shrunk pool would get a weaker one.
-        draft = replace(draft, proof=self._order.proof, left_open=draft.left_open - {"proof"}, is_placed=True)
+        draft = replace(draft, proof=self._choose_proof(draft), left_open=draft.left_open - {"proof"}, is_placed=True)
         fitted = super().fit(compute, draft, held_micro, jobs)
-        self.pool.observe_quote(fitted.quote)
-        fitted = fitted._replace(draft=self.pool.leave_out_holders(fitted.draft))
+        self.pacer.observe_quote(fitted.quote)
         self.is_short_of_credits = fitted.draft.hold == "shrunk"
-        if self._spent_micro + held_micro + compute_most_micro(fitted.quote) > self._order.most_micro:
+        left_micro = self._order.most_micro - self._spent_micro - held_micro
+        most_micro = compute_most_micro(fitted)
+        if draft.proof.is_check and not held_micro:  # no job will return credits, so it does with a smaller spare
+            most_micro = min(most_micro, max(left_micro, fitted.quote.escrow_micro))
+        fitted = fitted._replace(draft=limit_price(fitted.draft, most_micro))
+        if most_micro > left_micro:
             message = "the next job could take the batch above its highest price"
             raise errors.UnaffordableJob(message, field="budget", fix="submit it again with a higher --budget")
         if draft.elements == 1:
@@ -118,7 +124,17 @@ class BatchPacing(Pacing):
         return fitted
 
     def begin_job(self, fitted: Fitted) -> int:
-        return compute_most_micro(fitted.quote)
+        return compute_most_micro(fitted)
+
+    def _choose_proof(self, draft: Draft) -> Proof:
+        """Return the batch's proof. The default vote of an earlier release becomes a check, because the odds that were
+        printed for it relied on rules that no longer exist."""
+        order = self._order
+        is_default = "proof" in draft.left_open and "proof" not in order.options
+        can_be_checked = not (draft.privacy or draft.buy or draft.demands.bond_micro)
+        if order.operators_min and order.proof.method == VOTE and is_default and can_be_checked:
+            return msgspec.structs.replace(CONFIRM, replicas=min(CONFIRM.replicas, order.proof.replicas))
+        return order.proof
 
     def _require_enough_fuel(self, fitted: Fitted) -> None:
         """Raise UnaffordableJob if the money that is left buys less fuel than an earlier job has used. Such a job would

@@ -12,7 +12,6 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from quorate.client.batches.copy_store import CopyStore
 from quorate.client.batches.records import DATABASE, Batch, BatchKind
 from quorate.client.each.file_drafts import hash_file, list_result_folders
 from quorate.crypto.digests import blob_digest
@@ -97,11 +96,8 @@ def _as_text(cell: str) -> str:
     return cell if _NUMBER.fullmatch(cell) else _FORMULA_START.sub("'", cell)
 
 
-def write_batch_index(batch: Batch, *, is_final: bool = False) -> Path | None:
-    """Write the index of a batch, unless its results are gone or a later command has listed them. Raises WorldError.
-
-    `is_final` says that a confirmed batch is about to end, so that its results are no longer provisional.
-    """
+def write_batch_index(batch: Batch) -> Path | None:
+    """Write the batch's index, unless its results are gone or a later command has listed them. Raises WorldError."""
     order = batch.read_order()
     if not os.path.isdir(order.results):
         return None
@@ -109,20 +105,13 @@ def write_batch_index(batch: Batch, *, is_final: bool = False) -> Path | None:
     runs = batch.list_runs()
     payments = batch.read_payments()
     segments = batch.read_segment_jobs() if order.checkpoint_exit_code else {}
-    if order.confirm:
-        for name, confirmed in CopyStore(batch).read_runs().items():  # the name of a segment begins with its run's
-            segments.setdefault(name.split()[0], []).extend(claim.job for claim in confirmed.claims)
-    confirmation = batch.read_confirmation(order, batch.read_activity())
-    states = {"done": "done", "failed": "failed"}
-    if confirmation and confirmation.provisional and not is_final:
-        states = {"done": "provisional", "failed": "provisionally failed"}
     sharers = Counter(run.job for run in runs)
     rows = []
     for run, folder in zip(runs, list_result_folders(batch), strict=True):
         jobs = {run.job, *segments.get(run.digest, ())}
         shares = [payments[job] // max(1, sharers[job]) for job in jobs if job in payments]
         error = run.read_error()
-        state = states.get(run.state, "not done")
+        state = run.state if run.state in ("done", "failed") else "not done"
         cells = sweep.runs[run.place].cells if sweep else ()
         paid_micro = sum(shares) if shares else None
         rows.append(IndexRow(run.file, state, folder, paid_micro, cells, run.job, error.message if error else ""))

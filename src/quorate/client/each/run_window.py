@@ -15,16 +15,17 @@ from itertools import islice
 from typing import Protocol
 
 from quorate import errors
+from quorate.client.batches.terms import REDRAWS_MAX
 from quorate.client.blocking import Quorate
 from quorate.client.drafting.defaults import Fitted
 from quorate.client.each.file_results import Ending
 from quorate.client.each.pacing import Pacing
 from quorate.client.each.run_work import OpenedRuns, RunWork, StartedRuns, UndeliveredResultError
 from quorate.client.functions.map_progress import MapProgress
+from quorate.client.functions.pacer import count_busy_slots
 from quorate.client.functions.part_window import RUNNING_MAX, Part, PartWindow
 from quorate.client.results.result import Result
 from quorate.model.units import MicroCredits
-from quorate.verify.patient_odds import REDRAWS_MAX
 
 LACKING_FILES = (errors.UnsentFiles, errors.BadScript)
 """The errors for a result whose job has lacked something, which the further jobs would probably lack too."""
@@ -90,10 +91,11 @@ class RunWindow(PartWindow[StartedRuns, OpenedRuns]):
         """Return the job for these runs. Without a pacer, this also sizes the window for jobs like it."""
         draft = self._work.draft(compute, places)
         if not self.pacer:
-            self._size_window(draft.proof.replicas)
-            if self._work.needs_job_for_each:  # each job keeps only one slot busy
-                self._running_max = min(RUNNING_MAX, max(self._running_max, sum(self._slots) // draft.proof.replicas))
-        jobs = max(1, min(-(-len(self._waiting) // len(places)), self._running_max - len(self.running)))
+            self._size_window(draft.proof)
+            if self._work.needs_job_for_each:  # each job keeps only one slot of a provider busy
+                filling = int(sum(self._slots) // count_busy_slots(draft.proof, self._operators))
+                self._running_max = min(RUNNING_MAX, max(self._running_max, filling))
+        jobs = max(1, min(-(-len(self._waiting) // len(places)), self._count_room()))
         try:
             return self._pacing.fit(compute, draft, self._sum_held_micro(), jobs)
         except errors.UnaffordableJob as error:
@@ -155,7 +157,7 @@ class RunWindow(PartWindow[StartedRuns, OpenedRuns]):
         try:
             again = self._work.accept(compute, started, runs, has_budget=self._pacing.budget_micro is not None)
         except UndeliveredResultError as cause:
-            if started.part.retries < REDRAWS_MAX:  # the printed odds allow this many draws
+            if started.part.retries < REDRAWS_MAX:
                 return self._redraw(started)
             message = f"the providers did not deliver the state, even after {REDRAWS_MAX} further draws: {cause}"
             fix = "run the same command again, which repeats the segment"
@@ -166,7 +168,7 @@ class RunWindow(PartWindow[StartedRuns, OpenedRuns]):
     def _failed(self, started: StartedRuns, error: errors.QuorateError) -> list[Part]:
         self._work.explain_failure(started, error)
         if again := self._work.split_failed_array(started, error):
-            # The odds of a batch allow each run only so many draws, and the array was one of them.
+            # A batch allows each run only so many draws, and the array was one of them.
             return self._redraw(started) if self.pacer else again
         if isinstance(error, errors.RunTimeout):  # only this run is affected, so go on
             place = started.part.places[0]

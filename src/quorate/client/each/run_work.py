@@ -12,6 +12,7 @@ from itertools import islice, takewhile
 from typing import NamedTuple, Protocol
 
 from quorate import errors
+from quorate.client.batches.terms import describe_outvoted
 from quorate.client.blocking import Quorate
 from quorate.client.draft import Draft
 from quorate.client.each.file_results import Ending, measure_results
@@ -28,6 +29,7 @@ from quorate.client.results.tree_entries import describe_lost
 from quorate.client.results.unchecked import Unchecked
 from quorate.execute.kinds import kind_of
 from quorate.model.job import ARRAY_OUTPUT_BYTES_MAX, INPUT_BYTES_MAX
+from quorate.model.responses.views import JobView
 from quorate.model.runs.output import LIMIT_REMARK
 from quorate.model.runs.trap import RunStatus
 from quorate.model.units import MIB, Digest
@@ -118,9 +120,6 @@ class RunWork:
     `show` gets what the programs have logged, and notes about them. It is None if nobody watches.
     """
 
-    builds_on_results = False
-    """Whether later jobs depend on a result, so that it cannot be corrected."""
-
     def __init__(self, drafts: RunDrafts, results: RunResults, show: Callable[[str], None] | None = None) -> None:
         self.drafts = drafts
         self.results = results
@@ -144,10 +143,6 @@ class RunWork:
     def needs_job_for_each(self) -> bool:
         """Whether it is known that the further runs will not share jobs."""
         return self._array_runs == 1 or not self._allows_arrays
-
-    def name_job(self, place: int) -> str:
-        """Return a name for what the run's next job computes, which no other job of the batch shares."""
-        return self.drafts.names[place]
 
     def select_waiting(self, parts: list[Part]) -> list[Part]:
         """Return those of a batch's unsent runs that need a job, in the order in which they should get one."""
@@ -176,9 +171,6 @@ class RunWork:
     def explain_failure(self, started: StartedRuns, error: errors.QuorateError) -> None:
         """Complete the error of a job that has no result."""
 
-    def keep_receipts(self, compute: Quorate, jobs: Iterable[str]) -> None:
-        """Save the receipts of these jobs, if the user has asked for that."""
-
     def read(self, compute: Quorate, started: StartedRuns, result: Result) -> OpenedRuns:
         """Open a job's result. Raises a UserError if a script has lacked something."""
         runs = OpenedRuns(result, result.elements(), compute.element_logs(started.job))
@@ -194,6 +186,7 @@ class RunWork:
         result, elements, logs = runs
         view = compute.status(started.job)
         self.agreed.add(view.agreed)
+        self._note_outvoted(view)
         self._observe(elements, result.outcome.accepted.fuel_bucket)
 
         def explain(element: Element, log: bytes) -> errors.QuorateError | None:
@@ -207,6 +200,12 @@ class RunWork:
             return error
 
         return self._keep(started, elements, logs, explain, result.paid_micro)
+
+    def _note_outvoted(self, view: JobView) -> None:
+        for line in describe_outvoted(view):
+            if self.show and line not in self.noted:
+                self.show(line)
+            self.noted.add(line)
 
     def run_here(self, started: StartedRuns, run: Callable[[Draft], RanHere]) -> list[Part]:
         """Run a job on this machine and save its results. Return what has to run again alone."""

@@ -25,7 +25,6 @@ from quorate.home.config import home_folder
 from quorate.model.demands import UNSENT_STATE
 from quorate.model.outcome import Receipt
 from quorate.model.responses.views import JobView
-from quorate.verify.confirmation.state import CONFIRM
 
 if TYPE_CHECKING:
     from quorate.client.batches.records import Batch
@@ -258,7 +257,7 @@ class FunctionCalls(Generic[R]):
     def _begin(self, calls: PackedCalls, places: Sequence[int]) -> None:
         if not places:
             return
-        if calls.is_detached or self._options.proof == CONFIRM:  # only a batch keeps the state of a confirmation
+        if calls.is_detached:
             from quorate.client.functions.detached_maps import Retry, start_map
 
             retry = Retry(self._batch, self._first_options, places) if self._batch else None

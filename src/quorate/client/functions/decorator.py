@@ -17,7 +17,7 @@ import inspect
 import sys
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Sized
 from itertools import zip_longest
-from typing import Any, Generic, Literal, Never, ParamSpec, TypeVar, Unpack, overload
+from typing import Any, Generic, Never, ParamSpec, TypeVar, Unpack, overload
 
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.request_to_job import builder_of, python_runnable
@@ -75,7 +75,7 @@ def job(
     privacy: str = "",
     allow: Sequence[str] = (),
     measurements: Sequence[str] = (),
-    proof: Literal[ProofMethod, "confirm"] | None = None,
+    proof: ProofMethod | None = None,
     replication: int | None = None,
     operators: Sequence[str] = (),
     budget: int | None = None,
@@ -128,7 +128,7 @@ def job(
             runs although its job lacks a setting, the command line or the state of a generator of your program.
         measurements: With `privacy="enclave"`, the launch measurements (in hexadecimal) of the enclave images that you
             trust. Requires `allow=["untested-enclave"]`.
-        proof: How the result is checked; see `Builder.proof`. With `confirm`, the calls run as a detached map.
+        proof: How the result is checked; see `Builder.proof`.
             Default: your own node runs the job if it can;
             otherwise `quorum`, a vote among the providers.
         replication: How many providers run the job. Default: 4, or fewer if the network has fewer that fit.

@@ -14,25 +14,20 @@ import msgspec
 from quorate import errors
 from quorate.api.error_codes import error_named
 from quorate.client.batches import batch_process
-from quorate.client.batches.confirm_terms import describe_bound, describe_disputes, share_budget
 from quorate.client.batches.map_store import MapStore
-from quorate.client.batches.quoted_odds import describe_batch_odds
 from quorate.client.batches.records import UNFINISHED, Batch, BatchOrder, BatchRun
-from quorate.client.batches.starting import BatchRequest, choose_confirm_terms, launch_batch
-from quorate.client.batches.terms import compute_most_micro, read_vote_terms
+from quorate.client.batches.starting import BatchRequest, launch_batch
+from quorate.client.batches.terms import compute_most_micro, describe_odds, describe_readers, list_operators
 from quorate.client.blocking import connect
-from quorate.client.client import COLLUDERS_PER_MILLE
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted
-from quorate.client.functions.call_drafts import CallDrafts, PackedCalls, add_calls
+from quorate.client.functions.call_drafts import CallDrafts, PackedCalls
 from quorate.client.functions.map_names import name_detached_map
 from quorate.client.functions.map_parts import make_receipts_folder
 from quorate.client.functions.options import FunctionOptions
 from quorate.home.config import home_folder
 from quorate.market.amount_formatting import in_credits
-from quorate.model.responses.views import Risk
 from quorate.model.runs.trap import RunStatus
-from quorate.verify.confirmation.state import BATCH_COPIES, CONFIRM
 
 CALLS_MAX = 100_000
 JOB_SIZES = (1, 2, 4, 8, 16, 32, 64)
@@ -61,25 +56,16 @@ def require_same_values(before: FunctionOptions, after: FunctionOptions) -> None
 def start_map(calls: PackedCalls, options: FunctionOptions, retry: Retry | None = None) -> Batch:
     """Start the map, or continue the one that was started with the same code, arguments and options."""
     _require_detachable(calls, options)
-    is_confirmed = options.proof == CONFIRM
-    drafted = options
-    if is_confirmed and calls.is_map and options.replication is None:
-        drafted = options.changed({"replication": BATCH_COPIES})
     with connect(options.home) as compute:
         compute.providers()  # the feeder needs this right, which a token may lack
-        drafts = CallDrafts(calls, range(len(calls.inputs)), drafted)
-        fitted, sized = drafts.draft_sizes(
-            compute, max(calls.inputs, key=len), JOB_SIZES[: 1 if is_confirmed else None]
-        )
-        if is_confirmed:
-            fitted = compute.fit(share_budget(add_calls(sized[0], [max(calls.inputs, key=len)]), len(calls.inputs)))
-        risk = None if is_confirmed else compute.quote(fitted.draft, COLLUDERS_PER_MILLE).risk
+        drafts = CallDrafts(calls, range(len(calls.inputs)), options)
+        fitted, sized = drafts.draft_sizes(compute, max(calls.inputs, key=len), JOB_SIZES)
     name = name_detached_map(sized[0], calls.inputs, retry.first_options if retry else options)
     if retry and name != retry.batch.read_order().digest:
         message = "the code, a file or the runtime has changed since the map began, so its calls cannot be retried"
         raise errors.UnreadableFile(message, field="retry", fix="call spawn_map again, which starts a new map")
     repeated = set(retry.repeated if retry else ())
-    batch, outcome, logout_note = launch_batch(_MapRequest(name, calls, options, fitted, sized, risk, repeated))
+    batch, outcome, logout_note = launch_batch(_MapRequest(name, calls, options, fitted, sized, repeated))
     if logout_note:
         _say(calls, logout_note)
     if outcome == "started":
@@ -99,7 +85,6 @@ class _MapRequest(BatchRequest):
     options: FunctionOptions
     fitted: Fitted
     drafts: Sequence[Draft]
-    risk: Risk | None
     repeated: set[int]
 
     def __post_init__(self) -> None:
@@ -119,19 +104,14 @@ class _MapRequest(BatchRequest):
 
     def store(self, batch: Batch, runs: Sequence[BatchRun]) -> BatchOrder:
         order = _make_order(batch, self.calls.name, self.options, self.fitted, self.digest)
-        if self.fitted.draft.copies:
-            with connect(self.options.home) as compute:
-                order = msgspec.structs.replace(order, confirm=choose_confirm_terms(compute, self.fitted, batch))
         receipts = bytes(make_receipts_folder(self.options.receipts)) if self.options.receipts else None
         MapStore(batch.folder).write_map(self.drafts, self.calls.inputs, receipts)
         return order
 
     def report_start(self, batch: Batch, runs: Sequence[BatchRun]) -> None:
-        if self.risk and (odds := describe_batch_odds(self.risk, len(runs))):
-            _say(self.calls, odds)
-        if confirm := batch.read_order().confirm:
-            _say(self.calls, describe_disputes(confirm.pool))
-            _say(self.calls, describe_bound(confirm.pool, COLLUDERS_PER_MILLE, len(runs)))
+        draft, quote = self.fitted
+        for line in filter(None, (describe_readers(quote, draft), describe_odds(quote, draft))):
+            _say(self.calls, line)
         missing = sum(run.state in UNFINISHED for run in runs)
         count = f"{missing:,} of {len(runs):,}" if missing < len(runs) else f"{missing:,}"
         most = in_credits(batch.read_order().most_micro, rough=True)
@@ -193,10 +173,11 @@ def _make_order(batch: Batch, function: str, options: FunctionOptions, fitted: F
         results=str(batch.folder),
         has_budget=options.budget is not None,
         most_micro=options.budget or 0,
-        run_most_micro=compute_most_micro(fitted.quote),
+        run_most_micro=compute_most_micro(fitted),
         function=function,
         digest=digest,
-        **read_vote_terms(fitted),
+        proof=fitted.draft.proof,
+        operators=list_operators(fitted.quote),
     )
 
 

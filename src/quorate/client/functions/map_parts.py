@@ -258,7 +258,7 @@ class MapParts(PartWindow[StartedCalls, CallRuns]):
         part, empty, calls = self._next(compute)
         draft, quote, chunks = empty
         assert quote is not None
-        self._size_window(quote.replicas)
+        self._size_window(draft.proof)
         name = name_part(*empty.code, part.places, part.chunks_min) if self._journal else ""
         if name in self._resumable:
             return self._resumed(name, part, draft)
@@ -303,8 +303,8 @@ class MapParts(PartWindow[StartedCalls, CallRuns]):
         return self._store_runs(started, *runs)
 
     def _report(self, compute: Quorate, started: StartedCalls) -> None:
-        origin = started.draft.origin
-        if origin and origin.is_native and "gave another result" in (view := compute.status(started.job)).setbacks:
+        is_compared = started.draft.proof.replicas > 1
+        if is_compared and (view := compute.status(started.job)).outvoted:
             print(f"quorate: {self._calls.name}: {view.vote_line}", file=sys.stderr)
         if self._receipts:
             save_receipt(compute, started.job, self._receipts)

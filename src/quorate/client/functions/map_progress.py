@@ -35,6 +35,10 @@ class MapProgress:
         self._line = line
         self._shown_s = time.monotonic()
 
+    def say(self, line: str) -> None:
+        self.clear()
+        print(f"quorate: {self._name}: {line}", file=sys.stderr)
+
     def show_wait(self, cause: QuorateError) -> None:
         self.clear()
         print(f"quorate: {self._name} waits: {cause.message}; fix: {cause.fix}", file=sys.stderr)

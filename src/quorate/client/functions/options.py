@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Annotated, Literal, TypedDict
+from typing import Annotated, TypedDict
 
 import msgspec
 
@@ -53,7 +53,7 @@ class JobOptions(TypedDict, total=False):
     privacy: str
     allow: Sequence[str]
     measurements: Sequence[str]
-    proof: Literal[ProofMethod, "confirm"] | None
+    proof: ProofMethod | None
     replication: int | None
     operators: Sequence[str]
     budget: int | None
@@ -93,7 +93,7 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
     privacy: str = ""
     allow: list[str] = []
     measurements: list[str] = []
-    proof: Literal[ProofMethod, "confirm"] | None = None
+    proof: ProofMethod | None = None
     replication: _Positive | None = None
     operators: list[str] = []
     budget: _Positive | None = None

@@ -15,14 +15,15 @@ from dataclasses import dataclass
 from typing import Generic, NamedTuple, TypeVar
 
 from quorate import errors
-from quorate.client.batches.operator_pool import was_held
+from quorate.client.batches.terms import describe_awaited
 from quorate.client.blocking import Quorate
 from quorate.client.draft import Draft
 from quorate.client.functions.map_journal import JournalEntry
 from quorate.client.functions.map_progress import MapProgress
-from quorate.client.functions.pacer import Pacer
+from quorate.client.functions.pacer import Pacer, count_busy_slots, may_draw_again
 from quorate.client.local.missing_file_reruns import PRICE_WAIT_S
 from quorate.client.results.result import Result
+from quorate.model.demands import Proof
 from quorate.model.protocols import awaits_upgrade
 from quorate.model.responses.monitoring_views import ProviderView
 from quorate.model.responses.views import JobView
@@ -32,6 +33,9 @@ PARTS_PER_COHORT, RUNNING_MAX = 2, 32
 LOST_MAX = 3
 """After this many parts have ended without a result, no further part is started."""
 LOOK_S = 0.5
+SLEEPERS_LOOK_S = 10
+STALLED_MAX = 4 * RUNNING_MAX
+"""So many jobs that wait for sleeping operators do not count as running, so that others can start meanwhile."""
 UPGRADE_POLL_S = 2
 LASTING_REFUSALS = (errors.ResultGone, errors.MissingKey, errors.WrongKey, errors.UnknownBlob, errors.TooLarge)
 
@@ -71,7 +75,11 @@ class PartWindow(ABC, Generic[_Started, _Runs]):
         self.has_parts = len(self._waiting) > 1
         self._progress = progress
         self._slots: list[int] = []
+        self._operators = 0
         self._running_max = 1
+        self._stalled = 0
+        self._awaited = ""
+        self._looked_s = time.monotonic()
         self._stopped_by: errors.QuorateError | None = None
         self._paid_micro: list[int | None] = []
         self._waits_for_payment = False
@@ -95,13 +103,18 @@ class PartWindow(ABC, Generic[_Started, _Runs]):
 
     def _find_ready_providers(self, compute: Quorate) -> list[ProviderView]:
         """Return the providers that take jobs, and note their slots."""
-        ready = [one for one in compute.providers().providers if one.state == "ready"]
+        providers = compute.providers().providers
+        ready = [one for one in providers if one.state == "ready"]
         self._slots = [one.slots for one in ready]
+        self._operators = len({one.operator for one in providers})
         return ready
 
-    def _size_window(self, replicas: int) -> None:
-        cohorts = max(1, len(self._slots) // max(1, replicas))
+    def _size_window(self, proof: Proof) -> None:
+        cohorts = max(1, int(len(self._slots) // count_busy_slots(proof, self._operators)))
         self._running_max = min(RUNNING_MAX, PARTS_PER_COHORT * cohorts)
+
+    def _count_room(self) -> int:
+        return self._running_max + self._stalled - len(self.running)
 
     def advance_batch(self, compute: Quorate) -> list[JobView]:
         """Wait briefly, collect the parts that have ended, and start as many as the pool has room for.
@@ -133,7 +146,7 @@ class PartWindow(ABC, Generic[_Started, _Runs]):
         was_held_by = self.held_by
         self.held_by = None
         try:
-            while self._waiting and len(self.running) < self._running_max and (started := self._start(compute)):
+            while self._waiting and self._count_room() > 0 and (started := self._start(compute)):
                 self.running.append(started)
                 self.jobs.append(started.job)
                 self._waiting.popleft()
@@ -155,12 +168,24 @@ class PartWindow(ABC, Generic[_Started, _Runs]):
                 time.sleep(UPGRADE_POLL_S)
 
     def _look(self, compute: Quorate) -> bool:
-        """Poll the running jobs, and return whether a part has ended."""
+        """Poll the running jobs, and return whether another part may be able to start."""
+        if time.monotonic() >= self._looked_s + SLEEPERS_LOOK_S and self._observe_sleepers(compute):
+            return True
         if self._progress.is_due:
             with contextlib.suppress(errors.QuorateError):
                 shares = (len(one.part.places) * (compute.live(one.job).progress or 0) for one in self.running)
                 self._progress.show(self.ended_calls + int(sum(shares)))
         return any(self._collect(compute, started, LOOK_S / len(self.running)) for started in self.running)
+
+    def _observe_sleepers(self, compute: Quorate) -> bool:
+        """Name the operators that jobs wait for, and return whether further jobs have begun to wait."""
+        self._looked_s = time.monotonic()
+        views = list(compute.poll([one.job for one in self.running], 0))
+        if (awaited := describe_awaited(views)) and awaited != self._awaited:
+            self._progress.say(f"waiting for {awaited}")
+        self._awaited = awaited
+        before, self._stalled = self._stalled, min(STALLED_MAX, sum(bool(view.awaited) for view in views))
+        return self._stalled > before and bool(self._waiting)
 
     def _collect(self, compute: Quorate, started: _Started, wait_s: float) -> bool:
         """Deliver a part's runs or handle its failure, if its job ends within `wait_s`. Return whether it has."""
@@ -173,7 +198,7 @@ class PartWindow(ABC, Generic[_Started, _Runs]):
             raise
         except errors.QuorateError as error:
             _raise_if_transient(compute, started.job, error)
-            if self._may_draw_again(compute, started):
+            if self.pacer and may_draw_again(compute.status(started.job), started.part.retries):
                 again = self._redraw(started)
             else:
                 again = self._failed(started, error)
@@ -187,15 +212,6 @@ class PartWindow(ABC, Generic[_Started, _Runs]):
         self._waiting.extendleft(again)
         self.running.remove(started)
         return True
-
-    def _may_draw_again(self, compute: Quorate, started: _Started) -> bool:
-        """Return whether a batch gives the part of a failed job a new one, and note who has held that job."""
-        if not self.pacer:
-            return False
-        view = compute.status(started.job)
-        if was_held(view):
-            self.pacer.pool.observe_held_job(compute.explain(started.job))
-        return self.pacer.may_draw_again(view, started.part.retries)
 
     def _redraw(self, started: _Started) -> list[Part]:
         """Return the parts that repeat one whose job has lost its providers."""

@@ -3,13 +3,14 @@ by the id of its job. Both readers deliver their results as `MapParts` does."""
 
 from __future__ import annotations
 
-import sys
 import time
 
 from quorate import errors
 from quorate.client.batches import batch_process
 from quorate.client.batches.map_store import SPAWN_AGAIN, MapStore
+from quorate.client.batches.old_copies import has_copies
 from quorate.client.batches.records import Batch, BatchProgress, BatchRun
+from quorate.client.batches.terms import AWAITED, OUTVOTED
 from quorate.client.blocking import Quorate, connect
 from quorate.client.functions.map_parts import JobFacts, OnRuns
 from quorate.client.functions.map_progress import MapProgress
@@ -74,15 +75,18 @@ class BatchReader:
         # The state is read before the runs, so that no run which ends in between counts as lost.
         progress = self._batch.read_progress()
         unread_before = len(self._unread)
-        # A value that the program has used could not be corrected, so provisional ones are not delivered.
-        ended = [] if progress.is_provisional else self._batch.list_runs(("done", "failed"))
+        # Until an earlier release's copies are converted, a call that counts as done may not be confirmed.
+        is_provisional = not progress.is_over and has_copies(self._batch)
+        ended = [] if is_provisional else self._batch.list_runs(("done", "failed"))
         for run in ended:
             if run.place in self._unread:
                 self._deliver(run)
                 self._unread.remove(run.place)
-        if progress.is_over and progress.confirmation and ended:
-            for event in progress.confirmation.list_events():
-                print(f"quorate: {progress.function}: {event}", file=sys.stderr)
+        waiting = [f"waiting for {progress.waits_for}"] if progress.waits_for.startswith(AWAITED) else []
+        for line in (*waiting, *(note for note in progress.notes if note.endswith(OUTVOTED))):
+            if line not in self._batch.printed_notes:
+                self._batch.printed_notes.add(line)
+                self._progress.say(line)
         if progress.is_over and self._unread:
             self.lost.update(dict.fromkeys(self._unread, _explain_stop(progress)))
             self._unread.clear()

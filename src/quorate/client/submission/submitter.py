@@ -45,7 +45,6 @@ from quorate.crypto.digests import KEY_BYTES, blob_digest
 from quorate.crypto.sealing import sealed_bytes
 from quorate.crypto.vault import Vault
 from quorate.errors import (
-    ContradictoryOptions,
     IdempotencyConflict,
     InvalidField,
     PeerError,
@@ -340,9 +339,6 @@ class Submitter:
     async def _send_batch(self, drafts: Sequence[Draft], key: str, wait_ms: int = 0) -> Accepted:
         """Seal, sign and send jobs."""
         for draft in drafts:
-            if draft.copies:  # as one job, it would be unchecked
-                fix = "use quorate.job or the command line, which run its copies, or choose another proof"
-                raise ContradictoryOptions("a draft with proof confirm is not a single job", field="proof", fix=fix)
             if draft.tier.enclave:
                 from quorate.home.enclave_rules import require_family
 

@@ -126,14 +126,10 @@ def _format_options(options: Mapping[str, Any]) -> str:
 
 def _describe(progress: BatchProgress) -> Headline:
     so_far = f"{progress.done:,} of {plural(progress.runs, 'run')} done"
-    if progress.confirmation and progress.done:
-        so_far += f" ({progress.confirmation.done_word})"
     if progress.failed:
         so_far += f", {progress.failed:,} failed"
     again = "Submit it again in the same way to run only what is missing."
     more = "Each result is saved as soon as its run ends."
-    if progress.is_provisional:
-        more = "Results are provisional, and may be corrected, until the batch ends."
     if progress.chain:
         so_far = progress.chain.describe() if progress.chain.segment else f"{so_far}; {progress.chain.describe()}"
         again = "Submit it again in the same way to continue from its state."

@@ -421,22 +421,11 @@ class Risk(msgspec.Struct, frozen=True):
     worst_wrong_ppb: Small | None = None
     """The odds of a wrong result if every substitute and further round helps the colluders. None if the job is not
     decided by a draw and a vote, or if the node is older than release 0.7.0."""
-    thin_operators: Small = 0
-    """Two thirds of the operators, or as many as a round needs. A batch waits while fewer are online."""
-    thin_wrong_ppb: Small | None = None
-    """Like `worst_wrong_ppb`, if only `thin_operators` are online, and all colluders are among them."""
-    batch_wrong_ppb: Small | None = None
-    """The estimated odds of a wrong result for one run of a batch, in which weights drift and colluders can force new
-    draws. None if `worst_wrong_ppb` is, or if the node is older than release 0.7.1."""
-    thin_batch_wrong_ppb: Small | None = None
-    """Like `batch_wrong_ppb`, if only `thin_operators` can be drawn, and all colluders are among them."""
     mean_wrong_ppb: int | None = None
     """For a check, the mean number of wrong results among any 1,000 of one user, in parts per 10^9. It is None for
     other proof methods, and if the colluders are enough for a result."""
     asleep: tuple[str, ...] = ()
     """The operators of a check's pool that have no valid offer now."""
-    is_three_of_three_safer: bool = False
-    """Whether a vote in which all of three members must agree would lower both of these odds."""
 
 
 class SessionQuote(msgspec.Struct, frozen=True):

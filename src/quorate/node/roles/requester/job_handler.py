@@ -358,16 +358,6 @@ class JobHandler:
         note = self._requester.marks.note
         await in_turn(self._node.put, partial(note, state, is_right, refuters, caller.identities is None))
 
-    async def outvoted(self, state: JobState, agreeing: Iterable[JobId], caller: Caller) -> None:
-        """Record that the `agreeing` copies have outvoted a job. Raises UnknownJob or InvalidField."""
-        found = [state, *map(self._requester.history.get, agreeing)]
-        # A tenant gets the same answer for a job of somebody else as for one that does not exist.
-        copies = [copy for copy in found if copy and caller.owns(copy.job)]
-        if len(copies) < len(found):
-            raise UnknownJob("one of these jobs is not yours", field="outvoted_by", fix="use ids from quorate list")
-        note = self._requester.marks.note_outvoted
-        await in_turn(self._node.put, partial(note, state, copies[1:], caller.identities is None))
-
     async def views(self, states: Iterable[JobState]) -> tuple[JobView, ...]:
         return tuple(await self._node.pacing.each(self.view(state, notes=False) for state in states))
 
@@ -448,7 +438,7 @@ class JobHandler:
     async def _fetch_large_files(self, job: JobId) -> LargeResults:
         self.result(job)
         large_results = self._requester.large_results
-        if not large_results.knows(job):  # It is a copy, or has ended under a release that did not fetch large files.
+        if not large_results.knows(job):  # It has ended under a release that did not fetch them at once.
             await in_turn(self._node.put, partial(large_results.start_download, self.state(job)))
         return large_results
 

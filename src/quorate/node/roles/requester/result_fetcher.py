@@ -23,7 +23,6 @@ from quorate.errors import DiskFull, InvalidField, NotFinished, QuorateError, Re
 from quorate.jobs.large_files import allows_large_results
 from quorate.jobs.requester.state import JobState
 from quorate.jobs.requester.statements import collect_reveals
-from quorate.model.job_listing import COPY_MARK
 from quorate.model.job_parts.dataset import SEALED_CHUNK_BYTES, ChunkList
 from quorate.model.responses.views import ResultData
 from quorate.model.runs.large_files import INLINE_TOTAL_BYTES_MAX
@@ -136,9 +135,7 @@ class LargeResults:
 
     def note_state(self, state: JobState, turn: Turn) -> None:
         """Start the download in the turn that saves the job's end, so that a crash cannot separate the two."""
-        is_copy = state.name.endswith(COPY_MARK) and len(state.value.core.demands.operators) == 1
-        if not is_copy:
-            self.start_download(state, turn)
+        self.start_download(state, turn)
 
     def start_download(self, state: JobState, turn: Turn) -> None:
         job = state.job_id

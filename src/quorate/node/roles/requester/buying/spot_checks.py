@@ -1,6 +1,5 @@
 """Stores the outcomes of clients' spot checks (`client/submission/spot_checks.py`), and which results they discredit.
-Each requester has its own marks, which are separate rows because a settled job never changes. It also checks the
-reports of copies that were outvoted in a confirmation (`client/batches/confirmer.py`)."""
+Each requester has its own marks, which are separate rows because a settled job never changes."""
 
 from __future__ import annotations
 
@@ -11,9 +10,7 @@ import msgspec
 from quorate.crypto.digests import digest
 from quorate.errors import InvalidField
 from quorate.jobs.requester.state import JobState
-from quorate.market.local_reputation import Lesson
 from quorate.model.responses.views import SpotMark
-from quorate.model.runs.trap import RunStatus
 from quorate.node.loop.loop_turn import Turn
 from quorate.node.loop.rows import pack, unpack
 from quorate.node.node import Node
@@ -22,9 +19,6 @@ from quorate.node.roles.requester.buying.local_reputation import LocalReputation
 from quorate.verify.methods import method_of
 
 FINDINGS, RECORDS = "spot_finding", "spot_record"
-COUNTED = "counted_copy"  # the jobs that a report of an outvoted copy has counted
-CUT_SHORT = ("stopped", RunStatus.OUT_OF_FUEL)
-"""An honest provider may end a run like this, although faster ones finish it."""
 SPANS_MAX = 16  # the most `doubted` time spans of one operator; beyond that, the first two are merged
 
 
@@ -82,30 +76,6 @@ class SpotMarks:
         elif is_of_owner and not is_right:
             self._experience.learn(state.only_operator, state.value.core.program.kind, "wrong", turn)
 
-    def note_outvoted(self, wrong: JobState, right: Sequence[JobState], is_of_owner: bool, turn: Turn) -> None:
-        """Record that the `right` copies have outvoted the `wrong` one.
-
-        The node cannot compare private results, so a tenant's report affects only that tenant's own jobs.
-        """
-        _require_dispute(wrong, right)
-        core = wrong.value.core
-        winners = [state.only_operator for state in right]
-        if self._rows.load(COUNTED, wrong.job_id) or not (core.program.may_split or is_of_owner):
-            return
-        # One dispute can expose several liars, and is still only one vote of each winner.
-        fresh = [state for state in (wrong, *right) if not self._rows.load(COUNTED, state.job_id)]
-        if core.program.may_split:
-            lessons: list[tuple[str, Lesson]] = [
-                (one.only_operator, "wrong" if one is wrong else "good") for one in fresh
-            ]
-            self._experience.record_vote(core, lessons, winners, turn)
-        else:
-            self._experience.record_dissent(wrong.only_operator, core, winners, turn)
-        for state in fresh:
-            self._rows.put(COUNTED, state.job_id, b"counted")
-        self._node.expiry_index.use([(COUNTED, state.job_id) for state in fresh], YEAR_DAYS)
-        turn.saves_side_rows = True
-
     def _load_record(self, state: JobState) -> _Record:
         row = self._rows.load(RECORDS, _key(state))
         return unpack(row, _Record) if row else _Record()
@@ -113,24 +83,6 @@ class SpotMarks:
 
 def _is_checkable(state: JobState) -> bool:
     return method_of(state.value.core.proof).is_checked_by_owner and bool(state.only_operator)
-
-
-def _require_dispute(wrong: JobState, right: Sequence[JobState]) -> None:
-    """Raise InvalidField unless the jobs are copies of one run at different operators, as far as the node can tell."""
-    copies = (wrong, *right)
-    cores = [state.value.core for state in copies]
-    votes = [(vote.status, vote.tag, vote.log_tag) for state in copies if (vote := state.accepted)]
-    if not all(state.only_operator and state.accepted and state.accepted.status not in CUT_SHORT for state in copies):
-        fault = "one of these jobs has no complete result of a single operator"
-    elif len({state.only_operator for state in copies}) < len(copies):
-        fault = "two of these jobs ran at the same operator"
-    elif len({(one.requester, one.program, one.limits, one.started_ms) for one in cores}) > 1:
-        fault = "these jobs differ in their requester, program, limits or clock"
-    elif not any(one.result_key for one in cores) and (len(set(votes[1:])) > 1 or votes[0] in votes[1:]):
-        fault = "the results of these public jobs do not outvote that of the reported job"
-    else:
-        return
-    raise InvalidField(fault, field="outvoted_by", fix="report only the copies of one run that have decided a dispute")
 
 
 def _key(state: JobState) -> bytes:
