@@ -18,6 +18,7 @@ import (
 const (
 	mebibyte, scriptName, runInput = 1 << 20, "main.py", "application/vnd.quorate.run-input+cbor"
 	budgetMicro, expirySlackMs     = 100_000_000, 600_000
+	usualCopies                    = 3
 	resultKeyBytes, dataBytesPerMs = 1216, 1_000
 	functionFuel                   = 15e10 // what a function is billed for in 30 s
 	scriptFuel                     = 1e11
@@ -30,8 +31,8 @@ const allowRay = "ray"
 var trust = values.Proof{Method: "trust", Replicas: 1, OneIn: 1}
 
 // Draft is a job before it is sealed. Each method returns a new one. A mistake is reported by Submit or Quote. Unless
-// you say otherwise, a job is private, and three of four providers must agree. Where only three fit, all three must.
-// Where fewer do, one runs it, and one job in ten is run again.
+// you say otherwise, a job is private and checked: one operator delivers, and at least two that are drawn afterwards
+// must agree.
 type Draft struct {
 	core      values.JobCore
 	code      []byte
@@ -46,7 +47,7 @@ type Draft struct {
 
 func newDraft(fill func(*Draft)) Draft {
 	draft := Draft{inputs: [][]byte{nil}, core: values.JobCore{
-		PrivacyLevel: "private", Proof: values.Proof{Method: "rerun", Replicas: 1, OneIn: 10}, BudgetMicro: budgetMicro,
+		PrivacyLevel: "private", Proof: confirm(usualCopies), BudgetMicro: budgetMicro,
 		Resources: values.Resources{CpuCores: 1}, WrapAuthority: "client", DisputeDisclosure: "none",
 	}}
 	draft.err = must.Try(func() { fill(&draft) })
@@ -73,7 +74,7 @@ func Python(script []byte, runtime string) Draft {
 
 var functionName = regexp.MustCompile(`^[a-z][a-z0-9_-]{0,39}$`)
 
-// Sold calls a function that providers sell. One provider runs it. Only an exact function takes a proof that compares.
+// Sold calls a function that providers sell. An exact one is checked, and one provider runs any other.
 func Sold(name string) Draft {
 	return newDraft(func(d *Draft) {
 		must.Be(functionName.MatchString(name), fault.InvalidField, "function", "%.60q is no name; see Market", name)
@@ -160,8 +161,12 @@ func Quorum(replicas, threshold int) values.Proof {
 	return values.Proof{Method: "quorum", Replicas: int64(replicas), Threshold: int64(threshold), OneIn: 1}
 }
 
-// Replicas lets so many providers run the job and vote.
-func (d Draft) Replicas(count int) Draft { return d.Proof(Quorum(count, 0)) }
+func confirm(copies int) values.Proof {
+	return values.Proof{Method: "confirm", Replicas: int64(copies), OneIn: 1}
+}
+
+// Replicas requires at least so many operators to agree. In an auction or with a bond, so many providers vote.
+func (d Draft) Replicas(count int) Draft { return d.Proof(confirm(count)).with("replicas") }
 
 // Trust lets one provider run the job. Nobody checks its result.
 // A call of a contract needs it if the contract's owner has chosen that.
@@ -172,17 +177,40 @@ func (d Draft) Trust() Draft {
 	return d.Proof(trust)
 }
 
-// Proof chooses a method: trust, rerun or quorum.
+// Proof chooses a method: confirm, quorum, rerun or trust.
 func (d Draft) Proof(proof values.Proof) Draft {
 	d.core.Proof = proof
 	return d.with("proof")
 }
 
-// variants has the ways to run it, the best and dearest first. An open proof gets the votes of `quorate run`.
+// proof is a vote where a check cannot serve, unless the user has named the check.
+func (d Draft) proof() values.Proof {
+	switch proof, count := d.core.Proof, int(d.core.Proof.Replicas); {
+	case !terms.Method(proof).IsCheck() || terms.SuitsCheck(&d.core):
+	case slices.Contains(d.chosen, "replicas"):
+		return Quorum(count, 0)
+	case !slices.Contains(d.chosen, "proof"):
+		return Quorum(count, count)
+	}
+	return d.core.Proof
+}
+
+// needsPoolSize reports whether the budget is the default of a check, which must be able to pay a majority.
+func (d Draft) needsPoolSize() bool {
+	return terms.Method(d.proof()).IsCheck() && !slices.Contains(d.chosen, "budget")
+}
+
+// forPool has such a budget for a pool of so many operators.
+func (d Draft) forPool(operators int64) Draft {
+	copies := d.core.Proof.Replicas
+	return d.Budget(budgetMicro * max(copies, terms.CountEnough(operators, copies, false)) / copies)
+}
+
+// variants has the ways to run it, the best and dearest first. A default vote has four members if it can.
 func (d Draft) variants() []Draft {
 	all := []Draft{d}
-	if !slices.Contains(d.chosen, "proof") && d.core.Call == nil && d.core.Program.Kind != "function" {
-		all = []Draft{d.Proof(Quorum(4, 3)), d.Proof(Quorum(3, 3)), d}
+	if !slices.Contains(d.chosen, "proof") && d.core.Call == nil && d.proof().Method == "quorum" {
+		all = []Draft{d.Proof(Quorum(4, 3)), d}
 	}
 	if d.getsStarterFuel() {
 		d.isTight = true
@@ -208,6 +236,7 @@ func (d Draft) Timeouts(clocks values.Timeouts) Draft {
 }
 
 // Demands restrict who may run the job. A private job runs on a provider's Ray cluster only if Allow has "ray".
+// With "thin-pool" there, over a third of the operators suffice for a result, if nobody differs.
 func (d Draft) Demands(demands values.Demands) Draft {
 	d.core.Demands = demands
 	return d.with("demands")
@@ -219,7 +248,7 @@ func (d Draft) Regions(names ...string) Draft {
 	return d.with("regions")
 }
 
-// Budget is the most that the job may cost, in micro-credits.
+// Budget is the most that the job may cost, in micro-credits, even if a dispute then stays undecided.
 func (d Draft) Budget(micro int64) Draft {
 	d.core.BudgetMicro = micro
 	return d.with("budget")
@@ -258,7 +287,10 @@ func (d Draft) build(nowMs int64, genesis *values.Genesis) (values.JobCore, []by
 	must.OK(d.err)
 	must.Be(len(d.inputs) > 0, fault.InvalidField, "draft", "it was not made by Job, Python, Sold or Call")
 	core, input := d.core, d.inputs[0]
-	must.Be(core.Proof.Method != "quorum" || core.Proof.Replicas > 1, fault.InvalidField, "replicas", "a quorum needs 2")
+	core.Proof = d.proof()
+	if isOfSeveral := core.Proof.Method == "quorum" || terms.Method(core.Proof).IsCheck(); isOfSeveral && core.Proof.Replicas < 2 {
+		must.OK(fault.InvalidField.In("replicas", "%d", core.Proof.Replicas).WithLimit("2 to 64").WithFix("use Trust for one provider"))
+	}
 	if core.Call != nil && core.Proof.Replicas == 1 && !slices.Contains(d.chosen, "trust") {
 		why := "one provider alone decides this contract's results, state and money"
 		must.OK(fault.PolicyRefused.In("proof", "%s", why).WithFix("accept that with Trust"))

@@ -19,8 +19,10 @@ func TestAFunctionIsCalledByItsName(t *testing.T) {
 	for _, draft := range []Draft{search, search.Replicas(3)} {
 		result := must.Get(c.run(draft))
 		equal(t, result.Text(), "may.txt:1: The flood came.\n")
+		equal(t, result.Voted, true)
 		c.verified(t, result)
 	}
+	equal(t, must.Get(c.Quote(ctx, Sold("matmul"))).Replicas, 1)
 	refused(t, fault.NoSuchFunction)(c.run(Sold("nothing")))
 	refused(t, fault.InexactFunction)(c.run(Sold("matmul").Replicas(3)))
 	refused(t, fault.InvalidField)(c.run(Sold("../search")))

@@ -183,23 +183,38 @@ func TestTheStarterTakesNoNamedFuelOrBudget(t *testing.T) {
 	refused(t, fault.InvalidField)(c.Quote(ctx, Python([]byte("time.ctime()"), "python-small").Environment("TZ=Asia/Seoul")))
 }
 
-func TestTheUsualVoteYieldsToBalanceAndQuota(t *testing.T) {
-	for _, name := range []string{"poor", "capped"} {
-		equal(t, must.Get(must.Get(Connect(ctx, Options{As: name})).run(reverse)).Voted, false)
+func TestTheCheckDoesNotYieldToBalanceAndQuota(t *testing.T) {
+	for name, kind := range map[string]fault.Kind{"poor": fault.UnaffordableJob, "capped": fault.QuotaReached} {
+		c := must.Get(Connect(ctx, Options{As: name}))
+		refused(t, kind)(c.run(reverse))
+		equal(t, must.Get(c.run(reverse.Limits(values.JobLimits{Fuel: 1e9}))).Vote, "3 of 3 agree")
 	}
 }
 
-func TestTheUsualVoteIsTheLargestThatFits(t *testing.T) {
+func TestAJobThatNamesNoProofIsCheckedOrStops(t *testing.T) {
 	c, operators := owner(), []string{}
 	for _, offer := range must.Get(c.Quote(ctx, reverse)).Offers {
 		operators = append(operators, offer.Operator)
 	}
 	slices.Sort(operators)
-	for count, said := range map[int]string{4: " of 4 agree", 3: "3 of 3 agree", 2: "no vote"} {
-		result := must.Get(c.run(reverse.Demands(values.Demands{Operators: operators[:count]})))
-		equal(t, result.Voted, count > 2)
-		equal(t, strings.Contains(result.Vote, said), true)
+	pair := reverse.Demands(values.Demands{Operators: operators[:2]})
+	_, err := c.run(pair)
+	refused(t, fault.CohortTooLarge)(nil, err)
+	equal(t, strings.Contains(err.Error(), "Replicas(2)"), true)
+	thin := reverse.Demands(values.Demands{Allow: []string{"thin-pool"}})
+	for at, draft := range []Draft{reverse, pair.Replicas(2), thin} {
+		found := c.verified(t, must.Get(c.run(draft)))
+		equal(t, strings.HasPrefix(found.Verdict.Rule, "confirm: "), true)
+		equal(t, strings.Contains(strings.Join(found.Trust, ""), "thin-pool"), at == 2)
 	}
+	equal(t, must.Get(c.Quote(ctx, reverse.Replicas(2))).BudgetMicro, 150_000_000)
+}
+
+func TestAJobIsSubmittedWhileProvidersSleep(t *testing.T) {
+	if os.Getenv("ASLEEP") == "" {
+		t.Skip("needs a network with sleeping providers")
+	}
+	must.Get(owner().Submit(ctx, reverse.PrivateInput([]byte("ekawa"))))
 }
 
 func TestCancellingAndFailing(t *testing.T) {

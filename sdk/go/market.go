@@ -11,6 +11,7 @@ import (
 	"quorate/internal/crypto"
 	"quorate/internal/lists"
 	"quorate/internal/must"
+	"quorate/internal/terms"
 	"quorate/values"
 )
 
@@ -26,7 +27,8 @@ func (c *Client) Market(ctx context.Context, filter Parameters) (values.MarketVi
 func (c *Client) requireSold(ctx context.Context, draft Draft) error {
 	name, compares := draft.core.Program.Entry, draft.core.Proof.Method != "trust"
 	draft.core.Proof = trust
-	quote, err := c.Quote(ctx, draft)
+	draft.core.Demands.Allow = lists.Without(draft.core.Demands.Allow, []string{terms.ThinPool})
+	quote, err := c.quote(ctx, draft)
 	otherRule := slices.ContainsFunc(quote.Removed, func(line string) bool { return !strings.HasPrefix(line, "rule capability ") })
 	exact := slices.ContainsFunc(quote.Offers, func(offer values.OfferLine) bool { return offer.IsExact })
 	switch {
@@ -38,6 +40,28 @@ func (c *Client) requireSold(ctx context.Context, draft Draft) error {
 		return fault.InexactFunction.In("proof", "the results of %s differ between machines", name).WithFix("use Trust")
 	}
 	return nil
+}
+
+// checkedIfExact gives a function without a proof the check, if most of its sellers say that it is exact. The quote for
+// a check of one run lists them all, also those that sleep.
+func (c *Client) checkedIfExact(ctx context.Context, draft Draft) (Draft, error) {
+	if draft.core.Program.Kind != "function" || slices.Contains(draft.chosen, "proof") || !terms.SuitsCheck(&draft.core) {
+		return draft, nil
+	}
+	var request values.QuoteRequest
+	if err := must.Try(func() { request.Core, _ = c.built(draft) }); err != nil {
+		return draft, err
+	}
+	request.Core.Proof = confirm(1)
+	quote, err := Ask[values.Quote](ctx, c, "quote", nil, request)
+	operators := func(offers []values.OfferLine) int {
+		return len(lists.Set(lists.Map(offers, func(offer values.OfferLine) string { return offer.Operator })))
+	}
+	exact := lists.Filter(quote.Offers, func(offer values.OfferLine) bool { return offer.IsExact })
+	if 2*operators(exact) > operators(quote.Offers) {
+		draft = draft.Replicas(usualCopies)
+	}
+	return draft, err
 }
 
 // Account has the credits, the score and the last movements of the member with this name or id. "" means your own.

@@ -29,8 +29,23 @@ func (c *Client) built(draft Draft) (values.JobCore, []byte) {
 	return core, input
 }
 
-// fitted lets only a refusal or a lack of credits take the vote away, and never a node that is busy or gone.
 func (c *Client) fitted(ctx context.Context, draft Draft) (Draft, error) {
+	draft, err := c.checkedIfExact(ctx, draft)
+	if err == nil {
+		draft, err = c.bestVariant(ctx, draft)
+	}
+	if err != nil || !draft.needsPoolSize() {
+		return draft, err
+	}
+	quote, err := c.quote(ctx, draft)
+	if err != nil || quote.Risk == nil {
+		return draft, err
+	}
+	return draft.forPool(quote.Risk.Operators), nil
+}
+
+// bestVariant lets only a refusal or a lack of credits rule a variant out, and never a node that is busy or gone.
+func (c *Client) bestVariant(ctx context.Context, draft Draft) (Draft, error) {
 	variants := draft.variants()
 	if len(variants) == 1 {
 		return draft, nil
@@ -90,8 +105,8 @@ func (c *Client) Submit(ctx context.Context, draft Draft) (string, error) {
 	return prepared.ID.String(), c.Send(ctx, prepared)
 }
 
-// Prepare is the first half of Submit, for programs that note the id before anything is paid. If the draft names no
-// proof, or little fuel for a script, it asks the node what fits.
+// Prepare is the first half of Submit, for programs that note the id before anything is paid. It may ask the node
+// for a quote, to fit the defaults.
 func (c *Client) Prepare(draft Draft) (Prepared, error) {
 	return c.prepare(context.Background(), draft)
 }

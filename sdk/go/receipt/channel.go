@@ -24,7 +24,7 @@ func (e *exam) checkVoucher() {
 	must.Hold(voucher.PartMicro <= voucher.PaidMicro && voucher.PaidMicro <= opened.AmountMicro, "the voucher is above its channel")
 	var used *terms.Usage
 	if len(e.Deliveries) > 0 {
-		used = billed(e.Rounds[len(e.Rounds)-1].Openings)
+		used = e.billed(e.Rounds[len(e.Rounds)-1].Openings)
 	}
 	due := e.dues(e.members, used)[0].AmountMicro
 	if used == nil && e.offers[e.members[0]].Protocol >= 10 {

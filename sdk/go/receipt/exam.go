@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"quorate/internal/crypto"
+	"quorate/internal/lists"
 	"quorate/internal/plans"
 	"quorate/internal/terms"
 	"quorate/values"
@@ -24,6 +25,7 @@ type exam struct {
 	gathering   *values.Gathering
 	agreed      *values.Agreement
 	method      terms.Method
+	check       *terms.Check // only with the proof confirm
 	offers      map[id]values.Offer
 	opened      values.EscrowOpened
 	lineage     crypto.Lineage
@@ -72,14 +74,16 @@ func statements(record values.RoundRecord) []values.Signed {
 	return found
 }
 
+// furtherEvents has the events of the ledger that the receipt shows beside the escrow.
+func (e *exam) furtherEvents() []*values.Proven {
+	return lists.Without([]*values.Proven{e.Settlement, e.Replaced, e.Confirmers}, []*values.Proven{nil})
+}
+
 // signed has every signed statement. One that is not in this list is never verified.
 func (e *exam) signed() []values.Signed {
 	found := slices.Concat([]values.Signed{e.Job, e.Agreement}, e.Escrow.Checkpoints, e.Deliveries, e.Offers)
-	if e.Settlement != nil {
-		found = append(found, e.Settlement.Checkpoints...)
-	}
-	if e.Replaced != nil {
-		found = append(found, e.Replaced.Checkpoints...)
+	for _, proven := range e.furtherEvents() {
+		found = append(found, proven.Checkpoints...)
 	}
 	if e.Voucher != nil {
 		found = append(found, *e.Voucher)

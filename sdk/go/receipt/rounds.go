@@ -17,13 +17,18 @@ func inRound(record values.RoundRecord) func(holds bool, what string) {
 func (e *exam) checkMembers() {
 	e.drawn = terms.Members(e.Roster, e.agreed, &e.opened)
 	e.members = terms.Providers(e.drawn)
-	must.Hold(slices.Equal(lists.Map(e.Offers, signerOf), e.members), "the offers are not those of the draw, in its order")
 	must.Hold(int64(len(e.Rounds)) <= e.agreed.Rounds, "more rounds than agreed")
 	for _, record := range e.Rounds {
 		round := e.checkAsked(record, e.members[len(e.asked):])
 		e.checkAcks(record, round)
 		e.asked, e.ballots = append(e.asked, round.asked...), append(e.ballots, round)
 	}
+	shown := e.members
+	if e.check != nil { // its odds do not depend on who is asked, and its receipt has the offers only of those
+		shown = lists.Among(e.members, e.asked)
+		must.Hold(len(shown) == len(e.asked), "a provider was asked twice, or is not in the pool")
+	}
+	must.Hold(slices.Equal(lists.Map(e.Offers, signerOf), shown), "the offers are not those of the draw, in its order")
 }
 
 func (e *exam) checkAsked(record values.RoundRecord, due []id) ballot {
@@ -41,14 +46,13 @@ func (e *exam) checkAsked(record values.RoundRecord, due []id) ballot {
 		need(record.Assignments[at].Signer == e.agreed.Node, "an assignment is not the node's")
 		need(e.isOurs(item.Network, item.Agreement) && item.Round == record.Round, "an assignment of another place")
 		need(e.agreed.Attested || len(item.Wrap) > 0 == terms.TierOf(&e.job.Core).WrapsKeys, "an assignment with a wrong wrap")
-		need(at < len(due) && item.Member == due[at], "members were asked out of the order of the draw")
+		need(e.check != nil || at < len(due) && item.Member == due[at], "members were asked out of the order of the draw")
 		need(item.Cohort == cohort, "another cohort root")
-		round.assignments[item.Member] = crypto.ValueDigest(item)
+		round.assignments[item.Member], round.asked = crypto.ValueDigest(item), append(round.asked, item.Member)
 		if len(item.Wrap) > 0 {
 			e.wrapped = append(e.wrapped, item.Member)
 		}
 	}
-	round.asked = due[:len(given)]
 	return round
 }
 
@@ -87,6 +91,10 @@ var otherEvidence = []string{"assignment", "commit", "round_close", "round_abort
 
 func (e *exam) checkEnd(record values.RoundRecord, closing *values.RoundClose) {
 	need := inRound(record)
+	if e.check != nil {
+		need(closing == nil && record.Abort == nil, "a check has no closing")
+		return
+	}
 	if record.Abort != nil {
 		abort := crypto.BodyOf[values.RoundAbort](*record.Abort)
 		need(closing == nil, "it was both closed and aborted")
@@ -118,8 +126,15 @@ func (e *exam) checkClaims(record values.RoundRecord, round *ballot) {
 		need(round.closing == nil || round.closing.Commits[at] == item.Commit, "the closing lists another commitment")
 		commits[item.Member] = item.Commit
 	}
-	round.committed, round.openings = lists.Among(e.members, signers), record.Openings
-	need(inOrder(round.openers(), round.committed), "openings out of the closing's order")
+	round.committed, round.commitments, round.openings = lists.Among(e.members, signers), commits, record.Openings
+	need(inOrder(round.openers(), signers), "openings out of the order of the commitments")
+	if e.check != nil {
+		need(inOrder(signers, round.asked), "commitments out of the order of the assignments")
+		need(lists.Unique(e.check.OperatorsOf(signers)), "two machines of one operator")
+		round.openings = slices.SortedFunc(slices.Values(record.Openings), func(one, other values.Opening) int {
+			return slices.Index(e.members, one.Member) - slices.Index(e.members, other.Member)
+		})
+	}
 	for _, item := range record.Openings {
 		placed := e.isOurs(item.Network, item.Agreement) && item.Round == record.Round
 		need(placed && item.Assignment == round.assignments[item.Member], "an opening of another assignment")

@@ -1,6 +1,7 @@
 package receipt
 
 import (
+	"cmp"
 	"math/big"
 	"reflect"
 	"slices"
@@ -12,13 +13,17 @@ import (
 
 // The ledger's rules of settlement (src/quorate/ledger/payouts.py), for evidence that has passed the step of the ballots.
 
-const cohortMax, byProcessorTime, fuelPerCPUMs = 64, 1, 5_000_000
+const byProcessorTime, fuelPerCPUMs = 1, 5_000_000
 
-// ballot is one round. Its lists are in the order of the draw.
+// A check pays at most this multiple of its lowest bill for time. A lower bill than the floor counts as the floor.
+const paddingFactor, paddingFloorMs = 4, 500
+
+// ballot is one round. Its lists are in the order of the draw, except for those that a check has asked.
 type ballot struct {
 	number           int64
 	asked, committed []id
 	assignments      map[id]id
+	commitments      map[id]id
 	closing          *values.RoundClose
 	openings         []values.Opening
 }
@@ -56,8 +61,8 @@ func equalsVote(vote values.Vote) func(values.Vote) bool {
 
 func (e *exam) tally(round ballot) values.Tally {
 	ended := values.Tally{Round: round.number, Outcome: "short"}
-	if round.closing == nil {
-		ended.Silent = round.asked[:min(len(round.asked), cohortMax)]
+	if round.closing == nil && e.check == nil {
+		ended.Silent = round.asked[:min(len(round.asked), terms.CohortMax)]
 		return ended
 	}
 	ended.Silent = lists.Without(round.committed, round.openers())
@@ -71,6 +76,12 @@ func (e *exam) tally(round ballot) values.Tally {
 		} else {
 			votes, groups = append(votes, vote), append(groups, []id{item.Member})
 		}
+	}
+	if e.check != nil {
+		ended.Agreed = e.agreedInCheck(round, groups)
+		ended.Dissented = lists.Without(round.openers(), slices.Concat(ended.Agreed, ended.Failed))
+		ended.Outcome = cmp.Or(when(len(ended.Agreed) > 0, "accepted"), when(len(groups) > 1, "split"), "short")
+		return ended
 	}
 	width, top := e.method.Width(round.closing), int64(0)
 	for _, group := range groups {
@@ -87,22 +98,45 @@ func (e *exam) tally(round ballot) values.Tally {
 	return ended
 }
 
-// billed takes the middle of times and sizes, because they are no part of the vote.
-func billed(agreed []values.Opening) *terms.Usage {
-	middle := func(field func(values.Opening) int64) int64 {
-		amounts := lists.Map(agreed, field)
-		slices.Sort(amounts)
-		return amounts[(len(amounts)-1)/2]
+// agreedInCheck has the members whose result stands, among groups of equal votes. A result is final once the requester's
+// node has acknowledged it. The draw counts only with the opening of the commitment that it followed, and only while
+// nobody differs from that.
+func (e *exam) agreedInCheck(round ballot, groups [][]id) []id {
+	if len(groups) == 0 || len(e.received) == 0 {
+		return nil
+	}
+	best, openers := slices.MaxFunc(groups, func(one, other []id) int { return len(one) - len(other) }), round.openers()
+	posted := slices.IndexFunc(openers, func(member id) bool {
+		return e.check.Drawn != nil && round.commitments[member] == e.check.Drawn.Commitment
+	})
+	lead := openers[max(0, posted)]
+	isDisputed := len(groups) > 1 || !slices.Contains(best, lead)
+	if e.check.IsEnough(len(best), isDisputed) || posted >= 0 && !isDisputed && e.check.IsConfirmed(lead, best) {
+		return best
+	}
+	return nil
+}
+
+// billed takes the middle of times and sizes, because they are no part of the vote. In a check, two colluders could set
+// it, so an amount that has a floor is also limited by the lowest one.
+func (e *exam) billed(agreed []values.Opening) *terms.Usage {
+	middle := func(floor int64, field func(values.Opening) int64) int64 {
+		amounts := slices.Sorted(slices.Values(lists.Map(agreed, field)))
+		amount := amounts[(len(amounts)-1)/2]
+		if e.check != nil && floor > 0 {
+			return terms.AtMost(terms.Product(paddingFactor, max(floor, amounts[0])), amount)
+		}
+		return amount
 	}
 	bucket := agreed[0].Body.Vote.FuelBucket
 	fuel := big.NewInt(bucket)
 	if bucket == byProcessorTime {
-		fuel = terms.Product(fuelPerCPUMs, middle(func(item values.Opening) int64 { return item.Body.CpuBucketMs }))
+		fuel = terms.Product(fuelPerCPUMs, middle(paddingFloorMs, func(item values.Opening) int64 { return item.Body.CpuBucketMs }))
 	}
 	return &terms.Usage{
 		Fuel:        fuel,
-		Seconds:     middle(func(item values.Opening) int64 { return item.Body.Seconds }),
-		ResultBytes: middle(func(item values.Opening) int64 { return item.Body.ResultBytes }),
+		Seconds:     middle(1, func(item values.Opening) int64 { return item.Body.Seconds }),
+		ResultBytes: middle(0, func(item values.Opening) int64 { return item.Body.ResultBytes }),
 	}
 }
 
@@ -145,7 +179,7 @@ func (e *exam) judge(rounds []ballot, payCommits bool) (ruled judgement) {
 			owed = round.committed
 		}
 		if ruled.paid = verdict.Accepted && e.isDelivered(agreed); ruled.paid {
-			ruled.dues = append(ruled.dues, e.dues(ended.Agreed, billed(agreed.openings))...)
+			ruled.dues = append(ruled.dues, e.dues(ended.Agreed, e.billed(agreed.openings))...)
 			ruled.note(ended.Agreed, "agreed")
 			ruled.note(ended.Dissented, "dissented")
 		} else {
@@ -154,7 +188,7 @@ func (e *exam) judge(rounds []ballot, payCommits bool) (ruled judgement) {
 		}
 		if verdict.Accepted {
 			verdict.Vote = &agreed.openings[0].Body.Vote
-			verdict.Reexecuted = e.method.Width(round.closing) > e.method.WidthAtStart(1)
+			verdict.Reexecuted = round.closing != nil && e.method.Width(round.closing) > e.method.WidthAtStart(1)
 			if e.agreed.ClearsHonestVotes {
 				clearHonestVotes(verdict, rounds)
 			}
@@ -174,9 +208,9 @@ func clearHonestVotes(verdict *values.Verdict, rounds []ballot) {
 	}
 }
 
-// payments empties the escrow. The step of the escrow has shown that its sum fits into 64 bits.
-func (e *exam) payments(dues []values.Payment, backMicro int64) (paid []values.Payment) {
-	left, requester := terms.SpendAtMost(e.agreed).Int64(), e.agreed.Requester
+// payments empties the escrow: the dues in their order while heldMicro lasts, and then the refund with backMicro.
+func (e *exam) payments(dues []values.Payment, heldMicro, backMicro int64) (paid []values.Payment) {
+	left, requester := heldMicro, e.agreed.Requester
 	for _, due := range dues {
 		if due.AmountMicro = min(due.AmountMicro, left); due.AmountMicro > 0 {
 			paid, left = append(paid, due), left-due.AmountMicro

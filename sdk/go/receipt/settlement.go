@@ -1,6 +1,7 @@
 package receipt
 
 import (
+	"math/big"
 	"slices"
 
 	"quorate/internal/crypto"
@@ -53,12 +54,35 @@ func (e *exam) isRecomputed(ofCall []values.Payment, refund int64) bool {
 			expected.Note = "accepted, not delivered"
 		}
 		for _, bond := range []int64{e.agreed.BondMicro, 0} {
-			if expected.Payments = append(e.payments(ruled.dues, bond+refund), ofCall...); values.Equal(expected, e.settled) {
+			expected.Payments = append(e.payments(ruled.dues, e.heldMicro(bond), bond+refund), ofCall...)
+			if values.Equal(expected, e.settled) {
 				return true
 			}
 		}
 	}
 	return false
+}
+
+// paidOutBeside is what has left the escrow beside the bond and the deposit. Stakes pay penalties, and contracts transfers.
+func (e *exam) paidOutBeside(bondMicro int64) *big.Int {
+	amounts := []int64{-bondMicro, -e.deposit()}
+	for _, item := range e.settled.Payments {
+		if item.Reason != "slash" && item.Reason != "transfer" {
+			amounts = append(amounts, item.AmountMicro)
+		}
+	}
+	return terms.Sum(amounts...)
+}
+
+// heldMicro is what the escrow held for the members, if bondMicro went back. A check may have added places, which only
+// the sum of the payments shows. Either sum is within the budget, and so fits into 64 bits.
+func (e *exam) heldMicro(bondMicro int64) int64 {
+	first, held, place := terms.SpendAtMost(e.agreed).Int64(), e.paidOutBeside(bondMicro), terms.PlaceMicro(e.agreed).Int64()
+	isExtended := e.check != nil && terms.Above(held, first) && !terms.Above(held, e.job.Core.BudgetMicro)
+	if isExtended && place > 0 && held.Int64()%place == 0 {
+		return held.Int64()
+	}
+	return first
 }
 
 func (e *exam) paidAs(reason string) []values.Payment {
@@ -89,15 +113,13 @@ func (e *exam) postings() [][]ballot {
 }
 
 func (e *exam) checkBounds() {
-	requester, amounts, paid := e.agreed.Requester, []int64{e.opened.EscrowMicro}, []id{}
+	requester, paid := e.agreed.Requester, []id{}
 	for _, item := range e.settled.Payments {
 		switch item.Reason {
-		case "transfer":
-			continue
 		case "slash":
-			fair := slices.Contains(e.members, item.Source) && item.Account == requester
+			_, isShown := e.offers[item.Source]
+			fair := isShown && item.Account == requester
 			must.Hold(fair && item.AmountMicro <= e.agreed.BondMicro, "a bond is lost that is not at stake")
-			continue
 		case "refund":
 			must.Hold(item.Source == requester && item.Account == requester, "a refund to somebody else")
 		case "price", "attempt":
@@ -110,10 +132,9 @@ func (e *exam) checkBounds() {
 			must.Hold(item.AmountMicro <= most, "%.16s is paid more than was agreed", item.Account)
 			paid = append(paid, item.Account)
 		}
-		amounts = append(amounts, -item.AmountMicro)
 	}
-	left := terms.Sum(amounts...)
-	must.Hold(left.Sign() == 0 || left.Cmp(terms.Sum(e.agreed.BondMicro)) == 0, "the settlement does not empty the escrow")
+	empties := func(bond int64) bool { return e.paidOutBeside(bond).Cmp(big.NewInt(e.heldMicro(bond))) == 0 }
+	must.Hold(empties(0) || empties(e.agreed.BondMicro), "the settlement does not empty the escrow")
 	must.Hold(lists.Unique(paid), "the settlement pays a member twice")
 	must.Hold(lists.Within(e.spokenOf(), e.members), "the settlement moves the reputation of someone who was not drawn")
 }

@@ -91,6 +91,9 @@ func (e *exam) checkAgreement() {
 func (e *exam) checkRoster() {
 	e.opened = terms.Funding(e.Escrow.Event, e.agreed)
 	terms.CheckRoster(&e.job, e.agreed, e.Roster)
+	if e.method.IsCheck() {
+		e.check = terms.NewCheck(&e.job.Core, e.Roster)
+	}
 	founders, listed := crypto.Founders(&e.Genesis), map[id]id{}
 	for _, entry := range e.Roster.Entries {
 		was, founder := founders[entry.Provider]
@@ -147,21 +150,27 @@ func (e *exam) checkEscrow() {
 			must.OK(values.DecodeAs(signed.Body, values.Nouns[signed.Noun](), e.escrowPoint.Protocol))
 		}
 	}
+	must.Hold(e.check == nil || e.escrowPoint.Protocol >= terms.CheckProtocol, "a check before its protocol")
 	if needed := e.escrowPoint.Era; len(e.Handovers) > 0 {
-		for _, proven := range []*values.Proven{e.Settlement, e.Replaced} {
-			if proven != nil {
-				needed = max(needed, must.Get(values.Decode[values.Checkpoint](proven.Checkpoints[0].Body)).Era)
-			}
+		for _, proven := range e.furtherEvents() {
+			needed = max(needed, must.Get(values.Decode[values.Checkpoint](proven.Checkpoints[0].Body)).Era)
 		}
 		must.Hold(int64(len(e.Handovers)) == needed, "its checkpoints need %d handover(s)", needed)
 	}
 	if e.Replaced != nil {
 		e.checkLaterKeys()
 	}
+	if e.Confirmers != nil {
+		must.Hold(e.check != nil, "it has a draw of confirmers, but its proof has none")
+		e.checkpointOf(e.Confirmers)
+		e.check.Drawn = new(must.Get(values.Decode[values.ConfirmersDrawn](e.Confirmers.Event)))
+		must.Hold(e.isOurs(e.check.Drawn.Network, e.check.Drawn.Agreement), "the draw of confirmers is of another agreement")
+	}
 	early := opened.Height <= e.escrowPoint.Height && opened.TimeMs <= e.escrowPoint.TimeMs
 	must.Hold(early, "the escrow is dated after its checkpoint")
 	must.Hold(opened.TimeMs < min(e.job.Core.ExpiresMs, e.agreed.SettleByMs), "the escrow was opened too late")
 	for _, signed := range e.Offers {
-		must.Hold(e.offers[signed.Signer].ExpiresMs > opened.TimeMs, "the offer of %.16s had expired", signed.Signer)
+		isUsable := terms.UsableUntilMs(e.offers[signed.Signer], e.agreed) > opened.TimeMs
+		must.Hold(isUsable, "the offer of %.16s had expired", signed.Signer)
 	}
 }

@@ -33,7 +33,8 @@ func (e *exam) checkTrust() {
 	caveats := lists.Without(kind.Caveats, []string{when(isSealed, carried("unsealed_model"))})
 	lines := slices.Concat([]string{e.ledgerTrusted()}, e.sessionLines(), []string{tier.WhoSees}, splitLines(core.Split), []string{
 		counts.Replace(tier.Asked),
-		e.method.Trusted(e.Verdict.Reexecuted),
+		e.proofTrusted(),
+		when(e.check != nil && e.check.AllowsThinPool, carried("thin_pool")),
 		when(core.VotesOnFiles, carried("named_files")),
 	}, e.roots, []string{
 		tier.Dispute,
@@ -56,6 +57,13 @@ func (e *exam) checkTrust() {
 		carried("keeper"),
 	})
 	must.Hold(slices.Equal(e.Trust, lists.Without(lines, []string{""})), "the trust list is not what the receipt rests on")
+}
+
+func (e *exam) proofTrusted() string {
+	if e.check != nil {
+		return e.check.Odds(e.Verdict)
+	}
+	return e.method.Trusted(e.Verdict.Reexecuted)
 }
 
 // shownTrust is the list for people. A native job must carry the name of an engine that no member has used, so that is

@@ -134,6 +134,10 @@ func (e *exam) result() string {
 			needed = fmt.Sprintf(", %d of %d needed", e.method.Least(), e.method.Replicas)
 		}
 		said = fmt.Sprintf("%s: %d equal claim(s)%s, in round %d", e.Verdict.Vote.Status, len(last.Agreed), needed, last.Round)
+		if e.check != nil {
+			way := cmp.Or(when(e.check.IsEnough(len(last.Agreed), false), "enough in any order"), "confirmed in the drawn order")
+			said = fmt.Sprintf("%s: %d equal claims among %d operators, %s", e.Verdict.Vote.Status, len(last.Agreed), len(e.check.Pool), way)
+		}
 		said += when(e.job.Core.VotesOnFiles, "; only the exit code and the named files are covered")
 		said += when(e.job.Core.Segment > 0, fmt.Sprintf("; this receipt covers only segment %d of a chain", e.job.Core.Segment))
 	}

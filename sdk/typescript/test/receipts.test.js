@@ -39,7 +39,8 @@ test("only a job that used an engine names it", () => {
 });
 
 test("the payments of a split vote are recomputed", () => {
-  for (const each of ["split_vote_of_all", "split_vote_in_two_rounds", "split_vote_before_a_failure"].map(named))
+  const names = ["split_vote_of_all", "split_vote_in_two_rounds", "split_vote_before_a_failure", "check_undecided"];
+  for (const each of names.map(named))
     assert.match(verify(fileOf(each), each).steps[12].sentence, /recomputed to the unit/);
 });
 
@@ -101,7 +102,10 @@ test("no forged agreement, roster or escrow gets a key", () => {
     "the_escrow_is_younger_than_its_checkpoint",
     "a_field_before_its_protocol",
   ]; // these choose nobody
-  const drawn = CASES.filter(({ base }) => base !== "later_keys"); // a draw has no proof of the requester's keys
+  // A draw has no proof of the requester's keys, and no confirmers. The receipt of a check lacks offers of its draw.
+  const drawn = CASES.filter(
+    ({ base, name }) => base !== "later_keys" && !base.startsWith("check") && name !== "vote_with_a_draw_of_confirmers",
+  );
   for (const each of drawn.filter(({ step, name }) => step >= 5 && step <= 7 && !ofTheLedger.includes(name))) {
     assert.throws(() => drawOf(each), PeerError, each.name);
   }

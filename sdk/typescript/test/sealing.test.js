@@ -42,6 +42,37 @@ test("the wait has a field of its own, unless the user sets only the transfer ti
   assert.deepEqual(timesOf(plain.timeouts({ wait_ms: 9_000_000 })), [300_000n, 9_000_000n]);
 });
 
+test("a job is checked, unless it names a threshold or a check cannot serve it", () => {
+  const plain = job(PROGRAM);
+  for (const [draft, expected] of [
+    [plain, "confirm 3 0"],
+    [python(""), "confirm 3 0"],
+    [plain.replicas(5), "confirm 5 0"],
+    [plain.replicas(4, 3), "quorum 4 3"],
+    [plain.replicas(4, 0), "quorum 4 0"],
+    [plain.replicas(5).auction(), "quorum 5 0"],
+    [plain.auction(), "quorum 4 3, quorum 3 3"],
+    [plain.demands({ bond_micro: 1n }), "quorum 4 3, quorum 3 3"],
+  ]) {
+    const proofs = draft.variants().map((variant) => variant.build({}, 0n, GENESIS).core.proof);
+    assert.equal(
+      proofs.map(({ method, replicas, threshold }) => `${method} ${replicas} ${threshold}`).join(", "),
+      expected,
+    );
+  }
+});
+
+test("only the default budget of a check grows with its pool", () => {
+  const plain = job(PROGRAM);
+  const budgetAmong = (operators) => plain.forPool(operators).build({}, 0n, GENESIS).core.budget_micro;
+  assert.deepEqual([3, 5, 12].map(budgetAmong), [100_000_000n, 100_000_000n, 233_333_333n]);
+  const drafts = [plain, plain.replicas(2), plain.budget(5), plain.replicas(4, 3), plain.auction()];
+  assert.deepEqual(
+    drafts.map(({ needsPoolSize }) => needsPoolSize),
+    [true, true, false, false, false],
+  );
+});
+
 test("a sealed job stays off Ray unless that is allowed", () => {
   const drafts = [job(PROGRAM), job(PROGRAM).demands({ allow: ["ray"] }), job(PROGRAM).publicInput("")];
   const signed = drafts.map((draft) => draft.build({}, 0n, GENESIS).core.demands);

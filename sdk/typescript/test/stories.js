@@ -63,23 +63,32 @@ export async function dataSet({ home, program, input }) {
 
 const runner = (q) => async (draft) => q.wait(await q.submit(draft));
 
-export async function usualVote({ home, program }) {
-  const [q, draft, found] = [await connect({ home }), job(bytes(program)).privateInput("etov"), []];
+export async function usualCheck({ home, program }) {
+  const [q, draft] = [await connect({ home }), job(bytes(program)).privateInput("kcehc")];
   const operators = (await q.quote(draft)).offers.map(({ operator }) => operator).sort();
-  for (const count of [4, 3, 2]) {
-    const among = draft.demands({ operators: operators.slice(0, count) });
-    const [quote, result] = [await q.quote(among), await runner(q)(among)];
-    assert.equal(result.voted, count > 2);
-    assert.match(result.vote, count > 2 ? new RegExp(`^[34] of ${count} agree`) : /^no vote/);
-    found.push([quote.replicas, quote.needed]);
+  const among = (count) => draft.demands({ operators: operators.slice(0, count) });
+  await assert.rejects(runner(q)(among(2)), { name: "CohortTooLarge", message: /only 2 .*; fix: .*replicas\(2\)/ });
+  const found = [];
+  for (const each of [draft, among(3), among(2).replicas(2), draft.demands({ allow: ["thin-pool"] })]) {
+    const result = await runner(q)(each);
+    assert.deepEqual([result.text(), result.voted], ["check", true]);
+    const { line, trust } = verify(await q.receipt(result.job), q);
+    found.push([line.match(/among \d operators/)[0], trust.join().includes("thin-pool")]);
   }
+  assert.equal((await q.quote(draft.replicas(2))).budget_micro, 150_000_000n);
   const single = await q.quote(draft.rerun(10));
-  assert.equal((await q.quote(draft.budget(single.escrow_micro))).replicas, 1);
+  await assert.rejects(runner(q)(draft.budget(single.escrow_micro)), quorate.UnaffordableJob);
   return found;
 }
 
-export async function isVoted({ home, program }) {
-  return (await runner(await connect({ home }))(job(bytes(program)).privateInput("roop"))).voted;
+export async function withFewCredits({ home, program }) {
+  const [q, draft] = [await connect({ home }), job(bytes(program)).privateInput("roop")];
+  const refusal = await runner(q)(draft).catch((error) => error.name);
+  return [refusal, (await runner(q)(draft.limits({ fuel: 1e9 }))).vote];
+}
+
+export async function submits({ home, program }) {
+  return (await connect({ home })).submit(job(bytes(program)).privateInput("ekawa"));
 }
 
 export async function functions({ home }) {
@@ -89,8 +98,10 @@ export async function functions({ home }) {
   for (const draft of [search, search.replicas(3), sold("search").arguments("flood").publicInput("The flood came.")]) {
     const [quote, result] = [await q.quote(draft), await runner(q)(draft)];
     assert.match(result.text(), /^[^\n]*The flood came.\n$/);
+    assert.ok(result.voted);
     assert.ok(result.isProvedBy(await q.receipt(result.job)) && result.paidMicro <= quote.most_micro);
   }
+  assert.equal((await q.quote(sold("matmul"))).replicas, 1);
   await assert.rejects(q.submit(sold("nothing")), quorate.NoSuchFunction);
   await assert.rejects(q.submit(sold("matmul").replicas(3)), quorate.InexactFunction);
   assert.throws(() => sold("../search"), quorate.InvalidField);

@@ -16,6 +16,7 @@ from tests.support.long_mode import FRESH, long_mode_only, sample
 from tests.support.networks.network import QUICK_REFUNDS, running, until
 from tests.support.networks.served_counter import serve_counter
 from tests.support.networks.sites import answer, homes
+from tests.support.networks.sleepers import run_past_sleepers
 from tests.support.page_selection import takes_turns
 from tests.support.programs import guests
 from tests.support.programs.data_sets import PEEK, peek
@@ -112,6 +113,12 @@ def test_the_activations_of_a_split_job_are_not_given_as_its_answer() -> None:
         assert "--- PASS" in run(f"{GO_TEST} -tags live -v -run TestASplitJob .", **given)
 
 
+def test_a_check_gives_its_key_to_sleepers_and_waits_for_them() -> None:
+    with running(4) as network:
+        command = f"{GO_TEST} -tags live -run WhileProvidersSleep ."
+        assert run_past_sleepers(network, lambda: run(command, QUORATE_HOME=str(network.home), ASLEEP="1")) == b"awake"
+
+
 def test_the_readme_shows_the_example() -> None:
     (shown,) = (block.text for block in blocks((SDK / "README.md").read_text()) if block.kind == "go")
     assert shown in (SDK / "example/main.go").read_text().replace("\n\t", "\n")
@@ -142,9 +149,11 @@ def test_both_verifiers_agree_on_genuine_and_damaged_evidence(tmp_path: Path) ->
 
 @long_mode_only
 def test_both_verifiers_agree_on_fresh_forgeries_and_plans(tmp_path: Path) -> None:
+    from tests.support.verification.check_specimens import checks_at_random
     from tests.support.verification.receipt_specimens import at_random
 
     (tmp_path / "receipts").mkdir()
-    published_receipts.write(at_random(Random(FRESH), 150), tmp_path / "receipts")
+    fresh = [*at_random(Random(FRESH), 150), *checks_at_random(Random(FRESH), 150)]
+    published_receipts.write(fresh, tmp_path / "receipts")
     (tmp_path / "plans.json").write_text(plan_vectors.text(FRESH, 60))
     run(f"{GO_TEST} -run Published ./receipt", QUORATE_VECTORS=str(tmp_path))

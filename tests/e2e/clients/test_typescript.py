@@ -21,6 +21,7 @@ from tests.support.long_mode import FRESH, LARGE, long_mode_only, sample
 from tests.support.networks.network import Network, running, until
 from tests.support.networks.served_counter import serve_counter
 from tests.support.networks.sites import homes
+from tests.support.networks.sleepers import run_past_sleepers
 from tests.support.page_selection import takes_turns
 from tests.support.programs.data_sets import PEEK, peek
 from tests.support.programs.guests import GUESTS, REVERSE, TALKER, private, talk
@@ -148,14 +149,16 @@ def test_arrays_arguments_the_live_log_and_cancelling(network: Network) -> None:
     assert told == {"sums": ["4;6\n", "5;6\n"], "live": "hello"}
 
 
-def test_a_job_that_names_no_proof_gets_the_largest_vote_that_fits(network: Network) -> None:
-    assert in_node("stories", "usualVote", {"home": network.home, "program": PROGRAM}) == [[4, 3], [3, 3], [1, 1]]
+def test_a_job_that_names_no_proof_is_checked_or_stops(network: Network) -> None:
+    told = in_node("stories", "usualCheck", {"home": network.home, "program": PROGRAM})
+    assert told == [[f"among {count} operators", place == 3] for place, count in enumerate((4, 3, 2, 4))]
 
 
-@pytest.mark.parametrize("name", ["poor", "capped"])
-def test_the_usual_vote_yields_to_balance_and_quota(network: Network, name: str) -> None:
+@pytest.mark.parametrize(("name", "error"), [("poor", "UnaffordableJob"), ("capped", "QuotaReached")])
+def test_the_check_does_not_yield_to_balance_and_quota(network: Network, name: str, error: str) -> None:
     terms = {"credits_micro": 300_000} if name == "poor" else {"quotas": Quotas(spend_day_micro=250_000)}
-    assert in_node("stories", "isVoted", {"home": joined(network, name, **terms), "program": PROGRAM}) is False
+    told = in_node("stories", "withFewCredits", {"home": joined(network, name, **terms), "program": PROGRAM})
+    assert told == [error, "3 of 3 agree"]
 
 
 def test_a_data_set_is_sent_read_and_removed(network: Network) -> None:
@@ -269,6 +272,12 @@ def test_a_client_goes_on_when_the_node_is_back(network: Network, tenant: Given,
         assert told.result() == ["completed", "again"]
 
 
+def test_a_check_gives_its_key_to_sleepers_and_waits_for_them() -> None:
+    with running(4) as network:
+        given = {"home": network.home, "program": PROGRAM}
+        assert run_past_sleepers(network, lambda: in_node("stories", "submits", given)) == b"awake"
+
+
 def test_a_python_script_with_files_and_a_log_over_tls(tmp_path: Path) -> None:
     key, certificate = str(tmp_path / "key.pem"), str(tmp_path / "door.pem")
     names = ("-subj", "/CN=localhost", "-addext", "subjectAltName=DNS:localhost,IP:127.0.0.1")
@@ -330,10 +339,12 @@ def test_both_verifiers_agree_on_genuine_and_damaged_evidence(tmp_path: Path, mo
 
 @long_mode_only
 def test_both_verifiers_agree_on_fresh_forgeries_and_plans(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    from tests.support.verification.check_specimens import checks_at_random
     from tests.support.verification.receipt_specimens import at_random
 
     (tmp_path / "receipts").mkdir()
-    published_receipts.write(at_random(Random(FRESH), 150), tmp_path / "receipts")
+    fresh = [*at_random(Random(FRESH), 150), *checks_at_random(Random(FRESH), 150)]
+    published_receipts.write(fresh, tmp_path / "receipts")
     (tmp_path / "plans.json").write_text(plan_vectors.text(FRESH, 60))
     monkeypatch.setenv("QUORATE_VECTORS", str(tmp_path))
     run("node", "--test", "--test-reporter=dot", "--test-name-pattern=published", "test/receipts.test.js")

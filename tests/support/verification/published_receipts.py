@@ -57,7 +57,7 @@ def finding(data: bytes, network: str | None) -> Case:
 def unpublished() -> set[str]:
     wanted = {"bottleneck", "function", "split_enclave", "owners_drop_out", *(cheat.__name__ for _, cheat in TABLE)}
     wanted |= {"channel", "later_keys", "proof_spot", "proof_own", "upgraded", "first_keys", "native"}
-    wanted |= {"handed_over", "across_the_handover", "named_vote", "packed_shares"}
+    wanted |= {"handed_over", "across_the_handover", "named_vote", "packed_shares", "check"}
     return wanted - {case["name"] for case in cases()}
 
 
@@ -99,7 +99,8 @@ def is_stale() -> bool:
 
 
 if __name__ == "__main__" and ("--anew" in sys.argv or is_stale()):
+    from tests.support.verification.check_specimens import of_checks
     from tests.support.verification.protocol_specimens import of_protocols
     from tests.support.verification.receipt_specimens import specimens
 
-    write([*specimens(), *of_protocols()], FOLDER)
+    write([*specimens(), *of_protocols(), *of_checks()], FOLDER)

@@ -53,6 +53,9 @@ func drawOrder(roster values.Roster, seed []byte) (order []values.RosterEntry) {
 // Members are those who may be asked, in the order of the draw. The caller has checked rounds and reserves.
 func Members(roster values.Roster, agreed *values.Agreement, opened *values.EscrowOpened) []values.RosterEntry {
 	order := drawOrder(roster, crypto.Derive("draw", opened.Agreement[:], opened.Beacon[:]))
+	if Method(agreed.Proof).IsCheck() {
+		return lists.Filter(order, canBeAsked)
+	}
 	if agreed.ByNeighbourhood {
 		order = firsts(order, neighbourhoodOf)
 	}
@@ -98,7 +101,7 @@ func CheckDraw(genesis *values.Genesis, job *values.Job, answer *values.Draws) (
 		verifier.Check(signed)
 		must.Hold(slices.Contains(genesis.Suites, keys.Suite), "member %.8s signs with %s", entry.Provider, keys.Suite)
 		offer := ReadOffer(signed, keys, &job.Core, agreed)
-		must.Hold(offer.ExpiresMs >= opened.TimeMs, "the offer of member %.8s had expired", entry.Provider)
+		must.Hold(UsableUntilMs(offer, agreed) >= opened.TimeMs, "the offer of member %.8s had expired", entry.Provider)
 		return offer
 	})
 }

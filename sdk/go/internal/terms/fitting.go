@@ -80,6 +80,7 @@ func CheckRoster(job *values.Job, agreed *values.Agreement, roster values.Roster
 	must.Hold(roster.Network == agreed.Network, "the roster is of another network")
 	must.Hold(len(roster.Entries) > 0, "the roster is empty")
 	must.Hold(lists.Rising(Providers(roster.Entries), values.Digest.Compare), "the roster is not sorted, or names one twice")
+	requireTermsOfCheck(&job.Core, agreed, roster)
 	tier, demands := TierOf(&job.Core), job.Core.Demands
 	joint, homes := tier.Results > 1, map[string]string{}
 	asTier := agreed.Results == tier.Results && agreed.ByNeighbourhood == joint && agreed.Attested == (tier.Enclave != "")

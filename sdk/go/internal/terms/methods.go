@@ -26,7 +26,8 @@ type Method values.Proof
 func Agreed(proof values.Proof, genesis *values.Genesis) values.Proof {
 	must.Hold(proof.Method != "own", OwnRun)
 	must.Hold(proof.Method != "stark", NoVerifier)
-	must.Hold(proof.Method == "quorum" || proof.Replicas == 1, "%d replicas with proof %s", proof.Replicas, proof.Method)
+	isOfSeveral := proof.Method == "quorum" || Method(proof).IsCheck()
+	must.Hold(isOfSeveral || proof.Replicas == 1, "%d replicas with proof %s", proof.Replicas, proof.Method)
 	if proof.Method == "quorum" && proof.Threshold == 0 {
 		proof.Threshold = Ceil(Product(genesis.Threshold[0], proof.Replicas), big.NewInt(genesis.Threshold[1])).Int64()
 	}

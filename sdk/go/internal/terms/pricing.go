@@ -87,7 +87,12 @@ func PriceAtMost(prices values.Prices, job *values.Job) *big.Int {
 	return Price(prices, job, Usage{big.NewInt(job.Core.FuelMost()), math.MaxInt64, math.MaxInt64})
 }
 
+// PlaceMicro is what the escrow holds for each place. A check can add places, as far as its budget reaches.
+func PlaceMicro(agreement *values.Agreement) *big.Int {
+	attempts := Product(agreement.Rounds, agreement.AttemptMaxMicro)
+	return attempts.Add(attempts, big.NewInt(agreement.PriceMaxMicro))
+}
+
 func SpendAtMost(agreement *values.Agreement) *big.Int {
-	each := Product(agreement.Rounds, agreement.AttemptMaxMicro)
-	return each.Mul(each.Add(each, big.NewInt(agreement.PriceMaxMicro)), big.NewInt(Method(agreement.Proof).Places()))
+	return new(big.Int).Mul(PlaceMicro(agreement), big.NewInt(Method(agreement.Proof).Places()))
 }

@@ -17,10 +17,10 @@ import { NO_VERIFIER, agreedProof } from "../rules/dials.js";
 import { need } from "../rules/need.js";
 import { addData, removeData } from "./data.js";
 import { type Door, pause } from "./door.js";
-import { type Amount, BUDGET_MICRO, type Data, type Draft, proofOf, whole } from "./draft.js";
+import { type Amount, BUDGET_MICRO, CONFIRM, type Data, type Draft, proofOf, whole } from "./draft.js";
 import { checkDraw, wrapsFor } from "./draws.js";
 import { type Keyring, unlessBadSeal } from "./keyring.js";
-import { channelOpening, juryJob, providerNamed, requireSold } from "./market.js";
+import { channelOpening, isMostlyExact, juryJob, providerNamed, requireSold } from "./market.js";
 import { contractOf } from "./programs.js";
 import { type Acceptance, type KnownJob, Result, firstGood, opened } from "./results.js";
 import { type SealedJob, seal, sealModule, sealsModule } from "./sealing.js";
@@ -49,7 +49,16 @@ const [DRAW_WAIT_MS, WAIT_MS] = [500n, 10_000n];
 const EMPTY_STATE: Bytes = Uint8Array.of(0xa0);
 const hasEnded = ({ state }: v.JobView) =>
   ["completed", "failed", "timed_out", "cancelled", "rejected"].includes(state);
-const endOf = (view: v.JobView) => errorNamed(view.error || "JobFailed", view.detail || `the job is ${view.state}`);
+const FEWER_OPERATORS = "add operators, or accept two with replicas(2), or one that nobody checks with trust()";
+
+function endOf({ error, detail, state }: v.JobView): Error {
+  const lacksOperators = error === "CohortTooLarge" && / independent operators, (?!.*; fix: )/.test(detail);
+  return errorNamed(
+    error || "JobFailed",
+    detail || `the job is ${state}`,
+    lacksOperators ? { fix: FEWER_OPERATORS } : {},
+  );
+}
 
 /** Name a job by its id in hexadecimal, or by the beginning of it. */
 export class Client {
@@ -75,8 +84,18 @@ export class Client {
     return this.#quote(await this.#fitted(draft), colludersPerMille);
   }
 
-  /** Only a refusal or a lack of credits takes the vote away, and never a node that is busy or gone. */
   async #fitted(draft: Draft): Promise<Draft> {
+    // The quote for a check of one run lists all sellers, also those that sleep.
+    if (draft.isOpenFunction && isMostlyExact((await this.#quote(draft, 0, { ...CONFIRM, replicas: 1 })).offers))
+      draft = draft.replicas(CONFIRM.replicas);
+    const variant = await this.#bestVariant(draft);
+    if (!variant.needsPoolSize) return variant;
+    const { risk } = await this.#quote(variant, 0);
+    return risk ? variant.forPool(Number(risk.operators)) : variant;
+  }
+
+  /** Only a refusal or a lack of credits rules a variant out, and never a node that is busy or gone. */
+  async #bestVariant(draft: Draft): Promise<Draft> {
     const variants = draft.variants();
     if (variants.length === 1) return draft;
     const canPay = await this.#canPay();
@@ -104,12 +123,13 @@ export class Client {
     };
   }
 
-  async #quote(draft: Draft, colludersPerMille: number): Promise<v.Quote> {
+  async #quote(draft: Draft, colludersPerMille: number, proof?: v.Proof): Promise<v.Quote> {
     const { core: open } = this.#built(draft);
     const blank = (size: number) => new Uint8Array(open.privacy_level === "private" ? size : 0);
     const sealed_modules = sealsModule(open) ? [blank(32)] : [];
     const core = {
       ...open,
+      proof: proof ?? open.proof,
       sealed_modules,
       nonce: new Uint8Array(32),
       result_key: blank(1216),

@@ -15,6 +15,7 @@ import { max, min } from "../model/amounts.js";
 import { type Bytes, MIB, NONE, compare, same, utf8 } from "../model/bytes.js";
 import { decode, encode } from "../model/codec.js";
 import { ARRAY_OUTPUT_BYTES_MAX, PLAIN, SHORT_ID_BYTES } from "../model/rules.js";
+import { countEnough, isCheck } from "../rules/check.js";
 import { GIVEN, programOf, wasmProgram } from "./programs.js";
 import type { OpenCore } from "./sealing.js";
 import { extendTransferMs, untilStartMs } from "./slot-waits.js";
@@ -61,6 +62,7 @@ const FUNCTION_FUEL = 15n * 10n ** 10n;
 /** This package sends no job that is proved. */
 type Clocks = Omit<v.Timeouts, "prove_ms">;
 
+export const CONFIRM: v.Proof = { method: "confirm", replicas: 3, threshold: 0, one_in: 1 };
 const RERUN: v.Proof = { method: "rerun", replicas: 1, threshold: 0, one_in: 10 };
 export const TRUST: v.Proof = { ...RERUN, method: "trust" };
 // prettier-ignore
@@ -95,7 +97,7 @@ export const inOrder = (files: [string, Data][]): v.RunFile[] =>
 
 export function proofOf(replicas: number, threshold: number): v.Proof {
   if (replicas > 1) return { method: "quorum", replicas, threshold, one_in: 1 };
-  throw new InvalidField(`${replicas}`, { field: "replicas", limit: "2 to 64", fix: "a single provider is no quorum" });
+  throw new InvalidField(`${replicas}`, { field: "replicas", limit: "2 to 64", fix: "use trust() for one provider" });
 }
 
 /** A job that runs a WebAssembly module: a WASI command, or the function `entry` of a module without imports. */
@@ -114,7 +116,7 @@ export function python(source: Data, runtime: keyof typeof RUNTIMES = "python"):
   return new Draft({ program, code, limits, script: bytesOf(source, "source") });
 }
 
-/** A job that calls a function that providers sell. Only an exact one takes `replicas` or `rerun`. */
+/** A job that calls a function that providers sell. An exact one is checked, and one provider runs any other. */
 export function sold(name: string): Draft {
   if (!/^[a-z][a-z0-9_-]{0,39}$/.test(name))
     throw new InvalidField("not the name of a function", {
@@ -242,9 +244,13 @@ export class Draft {
     return this.#with("seed", utf8(`${whole(number, "seed")}`));
   }
 
-  /** So many providers run the job, and `threshold` must agree. 0 means the network's share. */
-  replicas(count: number, threshold = 0): Draft {
-    return this.#with("proof", proofOf(count, threshold));
+  /**
+   * At least `count` operators must agree. With a `threshold`, `count` providers vote at once instead, and so many of
+   * them must agree. 0 means the network's share.
+   */
+  replicas(count: number, threshold?: number): Draft {
+    const vote = proofOf(count, threshold ?? 0);
+    return this.#with("proof", threshold === undefined ? { ...CONFIRM, replicas: count } : vote);
   }
 
   /** One provider runs the job, and another one repeats one job in `oneIn`. */
@@ -274,7 +280,7 @@ export class Draft {
     return this.#with("regions", names);
   }
 
-  /** The most that may be held for the job, in micro-credits. */
+  /** The most that may be held for the job, in micro-credits, even if a dispute then stays undecided. */
   budget(micro: Amount): Draft {
     return this.#with("budget", whole(micro, "budget"));
   }
@@ -290,11 +296,39 @@ export class Draft {
     return this.#with("name", name);
   }
 
-  /** For the client: the ways to run it, the best and dearest first. An open proof gets the votes of `quorate run`. */
+  /** For the client: the ways to run it, the best and dearest first. A default vote has four members if it can. */
   variants(): Draft[] {
-    const isOpen = !this.#chosen.proof && !this.#work.called && this.#work.program.kind !== "function";
-    const votes = isOpen ? [this.replicas(4, 3), this.replicas(3, 3)] : [];
+    const isOpenVote = !this.#chosen.proof && !this.#work.called && this.#proof.method === "quorum";
+    const votes = isOpenVote ? [this.replicas(4, 3)] : [];
     return [...votes, this, ...(this.#starterFuel ? [this.#with("isTight", true)] : [])];
+  }
+
+  /** For the client: whether it calls a function that is checked if its sellers say that it is exact. */
+  get isOpenFunction(): boolean {
+    return this.#work.program.kind === "function" && !this.#chosen.proof && this.#suitsCheck;
+  }
+
+  /** For the client: whether the budget is the default of a check, which must be able to pay a majority. */
+  get needsPoolSize(): boolean {
+    return isCheck(this.#proof) && this.#chosen.budget === undefined;
+  }
+
+  /** For the client: the draft with such a budget for a pool of so many operators. */
+  forPool(operators: number): Draft {
+    const copies = this.#proof.replicas;
+    return this.budget((BUDGET_MICRO * BigInt(Math.max(copies, countEnough(operators, copies)))) / BigInt(copies));
+  }
+
+  get #suitsCheck(): boolean {
+    return !this.#chosen.buy && !this.#chosen.demands?.bond_micro;
+  }
+
+  /** Where a check cannot serve, the providers vote. */
+  get #proof(): v.Proof {
+    const [{ program, called }, named] = [this.#work, this.#chosen.proof];
+    const proof = called?.proof ?? named ?? (program.kind === "function" ? TRUST : CONFIRM);
+    if (!isCheck(proof) || this.#suitsCheck) return proof;
+    return proofOf(proof.replicas, named ? 0 : proof.replicas);
   }
 
   get #starterFuel(): bigint {
@@ -303,14 +337,14 @@ export class Draft {
   }
 
   /**
-   * For the client: the job at one node, and the bytes that go with it. `genesis` limits its wait for free slots, and
+   * For the client: the job at one node, and the bytes that go with it. `genesis` limits its wait for free slots.
    */
   build(parties: Pick<v.JobCore, "network" | "requester" | "node">, nowMs: bigint, genesis?: v.Genesis) {
     const [{ program, code, called }, chosen] = [this.#work, this.#chosen];
     const [elements, { input, input_media }] = [chosen.input?.items.length ?? 1, this.#packed()];
     const { limits, timeouts: least } = this.#bounds(BigInt(elements));
     const isSold = program.kind === "function";
-    const proof = called?.proof ?? chosen.proof ?? (isSold ? TRUST : RERUN);
+    const proof = this.#proof;
     if (called?.proof.replicas === 1 && !chosen.proof)
       throw new PolicyRefused("one provider alone decides this contract's results, state and money", {
         field: "proof",

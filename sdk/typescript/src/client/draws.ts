@@ -6,6 +6,7 @@ import { wrap } from "../crypto/sealing.js";
 import type { Draws, Genesis, Job, MemberWrap, Offer } from "../generated/values.js";
 import { type Bytes, NONE, hex, same, short } from "../model/bytes.js";
 import { checkChannel, fundingOf } from "../rules/channel.js";
+import { usableUntilMs } from "../rules/check.js";
 import { methodOf } from "../rules/dials.js";
 import { checkRosterFits, fittingAgreement, fittingOffer } from "../rules/fitting.js";
 import { need } from "../rules/need.js";
@@ -56,7 +57,7 @@ export function checkDraw(answer: Draws, job: Job, genesis: Genesis): Drawn {
     const bundle = verifier.check(signed);
     need(genesis.suites.includes(bundle.suite), `${name} has ${bundle.suite}, which the network refuses`);
     const offer = fittingOffer(signed, bundle, roster, terms, job);
-    need(opened.time_ms < offer.expires_ms, `the offer of ${name} had expired`);
+    need(opened.time_ms < usableUntilMs(offer, terms), `the offer of ${name} had expired`);
     return offer;
   });
   return { agreement, offers };

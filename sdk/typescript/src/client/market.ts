@@ -9,9 +9,10 @@ import {
 } from "../generated/errors.js";
 import type * as v from "../generated/values.js";
 import { max, min } from "../model/amounts.js";
-import { type Bytes, NONE, hex, idOf } from "../model/bytes.js";
+import { type Bytes, NONE, distinct, hex, idOf } from "../model/bytes.js";
 import { decode } from "../model/codec.js";
 import { PLAIN } from "../model/rules.js";
+import { THIN_POOL } from "../rules/check.js";
 import { need } from "../rules/need.js";
 import type { Door } from "./door.js";
 import { NO_DEMANDS, TRUST } from "./draft.js";
@@ -24,7 +25,8 @@ const ORDER_VALID_MS = 600_000n;
 
 /** Only the offers say whether somebody sells a function, and whether providers can vote on it. */
 export async function requireSold(door: Door, asked: v.JobCore): Promise<void> {
-  const core: v.JobCore = { ...asked, program: { ...asked.program, profile: "pure" }, proof: TRUST };
+  const demands = { ...asked.demands, allow: asked.demands.allow.filter((word) => word !== THIN_POOL) };
+  const core: v.JobCore = { ...asked, program: { ...asked.program, profile: "pure" }, proof: TRUST, demands };
   const { offers, removed } = await door.ask("quote", {
     body: { type: "quote_request", core, program: NONE, input_bytes: 0n, colluders_per_mille: 0 },
   });
@@ -37,6 +39,12 @@ export async function requireSold(door: Door, asked: v.JobCore): Promise<void> {
       limit: "one provider",
       fix: "use trust()",
     });
+}
+
+/** One seller must not be able to prevent the check of a function. */
+export function isMostlyExact(offers: readonly v.OfferLine[]): boolean {
+  const operatorsOf = (some: readonly v.OfferLine[]) => distinct(some.map(({ operator }) => operator)).length;
+  return 2 * operatorsOf(offers.filter(({ is_exact }) => is_exact)) > operatorsOf(offers);
 }
 
 /** Only for a name or a short id does the client believe its node. */

@@ -9,6 +9,7 @@ import { circuitOf } from "../plans/checker.js";
 import { costOf } from "../plans/cost.js";
 import { type Terms, gathered } from "../rules/ballots.js";
 import { fundingOf } from "../rules/channel.js";
+import { checkOf, isCheck } from "../rules/check.js";
 import { need } from "../rules/need.js";
 import { pricesFor } from "../rules/pricing.js";
 import { drawnMembers } from "../rules/selection.js";
@@ -63,12 +64,19 @@ export class Exam {
   readonly openings = once(() => this.receipt.rounds.flatMap(({ openings }) => openings));
   readonly rootLines = once((): string[] => this.receipt.evidence.map((found) => rootLine(this, found)));
   readonly settlement = once(() => this.receipt.settlement && decode("settlement", this.receipt.settlement.event));
+  readonly confirmers = once(() =>
+    this.receipt.confirmers ? decode("confirmers_drawn", this.receipt.confirmers.event) : undefined,
+  );
+  readonly check = once(() =>
+    isCheck(this.agreement().proof) ? checkOf(this.job().core, this.receipt.roster, this.confirmers()) : undefined,
+  );
   readonly terms = once((): Terms => ({
     agreement: this.agreement(),
     job: this.job(),
     id: this.agreementId(),
     members: this.drawn().map(({ provider }) => provider),
     prices: new Map(this.offers().map((offer) => [hex(offer.provider), pricesFor(this.job().core, offer)])),
+    check: this.check(),
   }));
   readonly ballots = once(() =>
     gathered(this.terms(), [...this.receipt.rounds.flatMap(statements), ...this.receipt.deliveries], this.openings()),

@@ -3,6 +3,7 @@ import { bodyOf } from "../crypto/batch.js";
 import { digest, valueDigest } from "../crypto/digests.js";
 import type { Assignment, RoundRecord } from "../generated/values.js";
 import { type Bytes, allDiffer, among, hex, isSortedSet, same, short } from "../model/bytes.js";
+import { enoughFor } from "../rules/check.js";
 import { methodOf, tierOf } from "../rules/dials.js";
 import { need } from "../rules/need.js";
 import { judged } from "../rules/settle.js";
@@ -19,9 +20,13 @@ function follow(some: Bytes[], all: readonly Bytes[]): boolean {
 }
 
 export function checkMembers(exam: Exam): string {
-  const { members, agreement } = exam.terms();
+  const { members, agreement, check } = exam.terms();
   const offering = exam.offers().map(({ provider }) => provider);
-  need(same(members, offering), "the offers are not those of the drawn members, in draw order");
+  // The odds of a check do not depend on who is asked, and its receipt has the offers only of those.
+  const asked = membersOf(exam.receipt.rounds.flatMap(ordersOf));
+  const shown = members.filter((member) => !check || among(asked, member));
+  need(!check || shown.length === asked.length, "a provider was asked twice, or is not in the pool");
+  need(same(shown, offering), "the offers are not those of the drawn members, in draw order");
   need(exam.receipt.rounds.length <= agreement.rounds, "more rounds than agreed");
   let former = 0;
   for (const record of exam.receipt.rounds) {
@@ -30,7 +35,7 @@ export function checkMembers(exam: Exam): string {
     checkAcks(exam, record, orders);
     former += orders.length;
   }
-  return `${former} of ${members.length} drawn members were asked, in draw order`;
+  return `${former} of ${members.length} drawn members were asked${check ? "" : ", in draw order"}`;
 }
 
 function checkAsked(exam: Exam, { round, close, assignments }: RoundRecord, orders: Assignment[], due: Bytes[]): void {
@@ -44,7 +49,10 @@ function checkAsked(exam: Exam, { round, close, assignments }: RoundRecord, orde
       exam.agreement().attested || order.wrap.length > 0 === tierOf(exam.job().core).wraps_keys,
       `round ${round}: an assignment with a wrong wrap`,
     );
-    need(same(order.member, due[at]), `round ${round}: members were asked out of the order of the draw`);
+    need(
+      exam.check() || same(order.member, due[at]),
+      `round ${round}: members were asked out of the order of the draw`,
+    );
     need(same(order.cohort, cohort), `round ${round}: another cohort root`);
   });
 }
@@ -64,14 +72,14 @@ function checkAcks(exam: Exam, { round, acks }: RoundRecord, orders: Assignment[
 }
 
 export function checkBallots(exam: Exam): string {
-  exam.receipt.rounds.forEach(checkRound);
+  for (const record of exam.receipt.rounds) checkRound(record, !!exam.check());
   need(exam.ballots().length === exam.receipt.rounds.length, "a round without any evidence");
   const seats = exam.ballots().flatMap((ballot) => ballot.seats);
   return `${seats.length} commitments, ${exam.openings().length} openings${checkEvidence(exam)}`;
 }
 
-/** What the ledger does not ask for: each commitment is there once, and no opening comes before the closing. */
-function checkRound(record: RoundRecord): void {
+/** What the ledger does not ask for: each commitment is there once, and no vote opens before the closing. */
+function checkRound(record: RoundRecord, isCheck: boolean): void {
   const { round, openings } = record;
   const close = record.close && bodyOf(record.close, "round_close");
   const abort = record.abort && bodyOf(record.abort, "round_abort");
@@ -82,6 +90,11 @@ function checkRound(record: RoundRecord): void {
   need(allDiffer(committed.map(hex)), `round ${round}: two commitments of one member`);
   for (const member of committed)
     need(among(asked, member), `round ${round}: a commitment of a member that was not asked`);
+  if (isCheck) {
+    need(!close && !abort, "a check has no closing");
+    const isOrdered = follow(committed, asked) && follow(membersOf(openings), committed);
+    return need(isOrdered, "commitments or openings out of the order of the assignments");
+  }
   need(!close || same(close.members, committed), `round ${round}: the closing does not list all who committed`);
   need(follow(membersOf(openings), close?.members ?? []), `round ${round}: the openings do not follow a closing`);
 }
@@ -96,6 +109,11 @@ export function checkVerdict(exam: Exam): string {
   const { votes_on_files, segment } = exam.job().core;
   let scope = votes_on_files ? "; only the exit code and the named files are covered" : "";
   if (segment) scope += `; this receipt covers only segment ${segment} of a chain`;
+  const check = exam.check();
+  if (check) {
+    const way = agreed.length >= enoughFor(check) ? "enough in any order" : "confirmed in the drawn order";
+    return `${verdict.vote.status}: ${agreed.length} equal claims among ${check.pool.length} operators, ${way}${scope}`;
+  }
   return `${verdict.vote.status}: ${agreed.length} equal claim(s)${asked}, in round ${round}${scope}`;
 }
 

@@ -10,7 +10,7 @@ import { min, sum } from "../model/amounts.js";
 import { allDiffer, among, hex, same, short } from "../model/bytes.js";
 import type { Ballot, Seat } from "../rules/ballots.js";
 import { need } from "../rules/need.js";
-import { spendAtMost } from "../rules/pricing.js";
+import { placeMicro, spendAtMost } from "../rules/pricing.js";
 import { hasFailed, judged, payments } from "../rules/settle.js";
 import { type CallEffect, effectOf } from "./call.js";
 import { checkVoucher } from "./channel.js";
@@ -69,9 +69,24 @@ function followsFrom(exam: Exam, ballots: Ballot[], settlement: Settlement, effe
   const note = verdict.accepted && !paid ? "accepted, not delivered" : "";
   const ruled = { ...settlement, verdict: valueDigest(verdict), accepted: paid, reputation, note };
   return [exam.agreement().bond_micro, 0n].some((bond) => {
-    const all = [...payments(exam.agreement(), dues, bond + effect.refundMicro), ...effect.payments];
-    return same(settlement, { ...ruled, payments: all });
+    const own = payments(
+      exam.agreement().requester,
+      dues,
+      heldMicro(exam, settlement, bond),
+      bond + effect.refundMicro,
+    );
+    return same(settlement, { ...ruled, payments: [...own, ...effect.payments] });
   });
+}
+
+const paidOut = (settlement: Settlement) => totalOf(paidFor(settlement, "price", "attempt", "refund", "deposit"));
+
+/** What the escrow held beside `bondMicro`. A check may have added places, which only the sum of the payments shows. */
+function heldMicro(exam: Exam, settlement: Settlement, bondMicro: bigint): bigint {
+  const [first, place] = [spendAtMost(exam.agreement()), placeMicro(exam.agreement())];
+  const held = paidOut(settlement) - bondMicro;
+  const isExtended = exam.check() && first < held && held <= exam.job().core.budget_micro;
+  return isExtended && place && !(held % place) ? held : first;
 }
 
 function checkBounds(exam: Exam, settlement: Settlement): void {
@@ -80,9 +95,9 @@ function checkBounds(exam: Exam, settlement: Settlement): void {
     cause === "force" || (cause !== "expire" && !accepted && !verdict.accepted),
     "the settlement is not what the evidence says",
   );
-  const out = totalOf(paidFor(settlement, "price", "attempt", "refund", "deposit"));
-  const whole = spendAtMost(terms) + (exam.job().core.call?.deposit_micro ?? 0n);
-  need(out === whole || out === whole + terms.bond_micro, "the settlement does not empty the escrow");
+  const out = paidOut(settlement) - (exam.job().core.call?.deposit_micro ?? 0n);
+  const isEmpty = [0n, terms.bond_micro].some((bond) => out === heldMicro(exam, settlement, bond) + bond);
+  need(isEmpty, "the settlement does not empty the escrow");
   for (const payment of paidFor(settlement, "price", "attempt", "refund", "slash")) checkPayment(exam, payment);
   need(allDiffer(accountsOf(paidFor(settlement, "price", "attempt")).map(hex)), "the settlement pays a member twice");
   for (const { account } of reputation)
@@ -98,7 +113,7 @@ function checkPayment(exam: Exam, { source, account, amount_micro, reason }: Pay
   const { requester, bond_micro, attempt_max_micro, price_max_micro } = exam.agreement();
   if (reason === "refund") return need(same([source, account], [requester, requester]), "a refund to somebody else");
   if (reason === "slash") {
-    const fair = among(exam.terms().members, source) && same(account, requester) && amount_micro <= bond_micro;
+    const fair = exam.terms().prices.has(hex(source)) && same(account, requester) && amount_micro <= bond_micro;
     return need(fair, "a bond is lost that is not at stake");
   }
   const prices = exam.terms().prices.get(hex(account));

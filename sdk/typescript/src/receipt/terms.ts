@@ -7,6 +7,7 @@ import { max } from "../model/amounts.js";
 import { type Bytes, allDiffer, among, compare, distinct, hex, isSortedSet, same, short } from "../model/bytes.js";
 import { type Noun, decode, encode } from "../model/codec.js";
 import { checkChannel } from "../rules/channel.js";
+import { CHECK_PROTOCOL, isCheck, usableUntilMs } from "../rules/check.js";
 import { kindOf, methodOf, tierOf } from "../rules/dials.js";
 import { checkRosterFits, fittingAgreement, fittingOffer } from "../rules/fitting.js";
 import { need } from "../rules/need.js";
@@ -126,7 +127,7 @@ function checkLaterKeys(exam: Exam, proven: Proven): void {
 }
 
 export function checkEscrow(exam: Exam): string {
-  const [{ escrow, settlement, replaced, handovers }, opened, terms, { core }] = [
+  const [{ escrow, settlement, replaced, confirmers, handovers }, opened, terms, { core }] = [
     exam.receipt,
     exam.opened(),
     exam.agreement(),
@@ -141,16 +142,22 @@ export function checkEscrow(exam: Exam): string {
   const { job, agreement, offers } = exam.receipt;
   for (const { noun, body } of terms.channel.length ? [] : [job, agreement, ...offers])
     decode(noun as Noun, body, checkpoint.protocol);
+  need(!isCheck(terms.proof) || (checkpoint.protocol ?? 0) >= CHECK_PROTOCOL, "a check before its protocol");
   if (handovers.length) {
-    const eraOf = (proven: Proven | null) => decode("checkpoint", (proven ?? escrow).checkpoints[0].body).era;
-    const era = max(checkpoint.era, max(eraOf(settlement), eraOf(replaced)));
+    const eraOf = (proven?: Proven | null) => decode("checkpoint", (proven ?? escrow).checkpoints[0].body).era;
+    const era = max(checkpoint.era, ...[settlement, replaced, confirmers].map(eraOf));
     need(BigInt(handovers.length) === era, `its checkpoints need ${era} handover(s)`);
   }
   if (replaced) checkLaterKeys(exam, replaced);
+  if (confirmers) {
+    need(isCheck(terms.proof), "it has a draw of confirmers, but its proof has none");
+    exam.checkpointOf(confirmers);
+    need(exam.isOurs(exam.confirmers()!), "the draw of confirmers is of another agreement");
+  }
   need(notAfter(opened, checkpoint), "the escrow is dated after its checkpoint");
   need(opened.time_ms < core.expires_ms && opened.time_ms < terms.settle_by_ms, "the escrow was opened too late");
   for (const offer of exam.offers())
-    need(opened.time_ms < offer.expires_ms, `the offer of ${short(offer.provider)} had expired`);
+    need(opened.time_ms < usableUntilMs(offer, terms), `the offer of ${short(offer.provider)} had expired`);
   if (terms.channel.length) return `channel ${short(terms.channel)} was opened at height ${opened.height}`;
   return `${opened.escrow_micro} micro-credits held at height ${opened.height}, as of checkpoint ${checkpoint.height}`;
 }

@@ -7,6 +7,7 @@ import { ascending } from "../model/amounts.js";
 import { among, compare, distinct, hex, same, short } from "../model/bytes.js";
 import { PLAIN } from "../model/rules.js";
 import { carried, filled } from "../model/sentences.js";
+import { oddsLine } from "../rules/check.js";
 import { kindOf, methodOf, tierOf } from "../rules/dials.js";
 import { ON_RAY, OWN_SEQUENCER } from "../rules/fitting.js";
 import { need } from "../rules/need.js";
@@ -40,15 +41,16 @@ export function checkSimulated(exam: Exam): string {
 
 function trustList(exam: Exam): string[] {
   const [{ core }, { proof, engine, channel }] = [exam.job(), exam.agreement()];
-  const [tier, kind] = [tierOf(core), kindOf(core.program)];
+  const [tier, kind, check] = [tierOf(core), kindOf(core.program), exam.check()];
   const onRay = exam.offers().filter(({ capabilities }) => capabilities.includes(ON_RAY)).length;
   return [
     ledger(exam) + (core.demands.allow.includes(OWN_SEQUENCER) ? SAID.own_ledger : ""),
     ...sessionLines(exam),
     tier.who_sees,
     ...splitLines(core),
-    filled(tier.asked, { asked: exam.asked().length, drawn: exam.offers().length }),
-    methodOf(proof).trusted(exam.receipt.verdict),
+    filled(tier.asked, { asked: exam.asked().length, drawn: exam.drawn().length }),
+    check ? oddsLine(check, exam.receipt.verdict) : methodOf(proof).trusted(exam.receipt.verdict),
+    check?.allowsThinPool ? SAID.thin_pool : "",
     core.votes_on_files ? SAID.named_files : "",
     ...trustedRoots(exam),
     tier.dispute,

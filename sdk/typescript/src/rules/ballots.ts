@@ -4,22 +4,25 @@ import type * as v from "../generated/values.js";
 import { ascending } from "../model/amounts.js";
 import { type Bytes, allDiffer, among, distinct, hex, same } from "../model/bytes.js";
 import { decode, encode } from "../model/codec.js";
+import type { Check } from "./check.js";
 import { methodOf } from "./dials.js";
 import { need } from "./need.js";
 
-/** An agreement with its drawn members, in order, and their prices. */
+/** An agreement with its drawn members, in order, and their prices. Only the proof `confirm` has a `check`. */
 export interface Terms {
   readonly agreement: v.Agreement;
   readonly job: v.Job;
   readonly id: Bytes;
   readonly members: readonly Bytes[];
   readonly prices: ReadonlyMap<string, v.Prices>;
+  readonly check?: Check;
 }
 
 /** A member that committed. It is `signed` if its own commitment is there, and not only the node's word for it. */
 export interface Seat {
   readonly member: Bytes;
   readonly signed: boolean;
+  readonly commitment: Bytes;
   readonly claim?: v.ClaimBody;
 }
 
@@ -59,8 +62,13 @@ export function gathered(terms: Terms, evidence: readonly v.Signed[], openings: 
     allDiffer(ballots.flatMap(({ seats }) => seats.map(({ member }) => hex(member)))),
     "a member committed in two rounds",
   );
+  if (terms.check)
+    for (const { seats } of ballots) need(allDiffer(operatorsOf(terms.check, seats)), "two machines of one operator");
   return ballots;
 }
+
+export const operatorsOf = ({ roster }: Check, seats: readonly Seat[]): string[] =>
+  seats.map(({ member }) => roster.entries.find(({ provider }) => same(provider, member))!.operator);
 
 function read(terms: Terms, signed: v.Signed): Said {
   const noun = NOUNS.find((each) => each === signed.noun);
@@ -127,5 +135,5 @@ function seatOf(
     need(opens && same(assignment, (commits[0] ?? openings[0]).assignment), "an opening does not open its commitment");
     need(body.evidence.length > 0 === attested, "a claim names evidence, or none, against its agreement");
   }
-  return commitment && { member, signed: commits.length > 0, claim: openings[0]?.body };
+  return commitment && { member, signed: commits.length > 0, commitment, claim: openings[0]?.body };
 }

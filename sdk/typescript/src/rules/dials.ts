@@ -75,6 +75,14 @@ const METHODS: Record<Proof["method"], (proof: Proof) => Method> = {
     needed: () => threshold,
     trusted: () => carried("proof_quorum", { threshold, replicas }),
   }),
+  confirm: ({ replicas }) => ({
+    places: replicas,
+    least: replicas,
+    rule: carried("rule_confirm", { replicas }),
+    width: () => replicas,
+    needed: () => replicas,
+    trusted: () => "", // `oddsLine` needs the roster
+  }),
 };
 
 /** Give it a proof that `agreedProof` has made. */
@@ -86,7 +94,7 @@ export function agreedProof(proof: Proof, { threshold: [part, whole] }: Genesis)
   need(proof.method !== "stark", NO_VERIFIER);
   if (proof.method === "quorum")
     return { ...proof, threshold: proof.threshold || Number(dividedUp(part * BigInt(proof.replicas), whole)) };
-  need(proof.replicas === 1, `${proof.replicas} replicas with proof ${proof.method}`);
+  need(proof.replicas === 1 || proof.method === "confirm", `${proof.replicas} replicas with proof ${proof.method}`);
   return proof;
 }
 

@@ -9,10 +9,11 @@ import { isPostQuantum } from "../crypto/signing.js";
 import type * as v from "../generated/values.js";
 import { dividedUp, max, sum } from "../model/amounts.js";
 import { among, hex, isSortedSet, same, short } from "../model/bytes.js";
+import { isCheck } from "./check.js";
 import { agreedProof, kindOf, tierOf } from "./dials.js";
 import { need } from "./need.js";
 import { functionFor, priceAtMost, pricesFor, spendAtMost } from "./pricing.js";
-import { neighbourhoodsIn } from "./selection.js";
+import { COHORT_MAX, canBeAsked, neighbourhoodsIn } from "./selection.js";
 
 export const OWN_SEQUENCER = "own-sequencer";
 export const ON_RAY = "runs-on:ray";
@@ -56,6 +57,8 @@ export function checkRosterFits(roster: v.Roster, terms: v.Agreement, job: v.Job
     const wanted = !shunned.includes(operator) && (!operators.length || operators.includes(operator));
     need(wanted, `provider ${short(provider)} belongs to ${operator}, whom the job excludes`);
   }
+  if (isCheck(terms.proof)) requireTermsOfCheck(roster, terms, job.core);
+  else need(entries.every(canBeAsked), "the roster has an entry without an offer");
   const joint = results > 1;
   need(terms.proof.method !== "attestation" || terms.attested, "the proof needs an enclave, and the job has none");
   need(
@@ -69,6 +72,21 @@ export function checkRosterFits(roster: v.Roster, terms: v.Agreement, job: v.Job
   const settled = entries.every((entry) => homes.get(entry.operator) === entry.neighbourhood);
   need(settled, "the roster puts an operator into two neighbourhoods");
   need(neighbourhoodsIn(roster) >= terms.proof.replicas, "the roster has too few neighbourhoods");
+}
+
+function requireTermsOfCheck({ entries }: v.Roster, terms: v.Agreement, core: v.JobCore): void {
+  need(
+    !core.privacy.length && !core.buy && !core.demands.bond_micro && !core.call && !core.disputes,
+    "a check has no privacy tier, way to buy, bond or providers that the ledger chooses",
+  );
+  need(
+    terms.rounds === 1 && !terms.reserves && !terms.channel.length && !terms.proof.threshold,
+    "a check has one round, and no reserves, channel or threshold",
+  );
+  need(
+    terms.proof.replicas > 1 && entries.length <= COHORT_MAX,
+    `a check needs 2 runs, and has at most ${COHORT_MAX} providers`,
+  );
 }
 
 /** `bundle` has the keys with which the caller has checked the signature. */

@@ -5,6 +5,10 @@ import type { Agreement, Roster, RosterEntry } from "../generated/values.js";
 import { type Bytes, distinct } from "../model/bytes.js";
 import { methodOf } from "./dials.js";
 
+export const COHORT_MAX = 64;
+
+/** An offer of zeros marks a provider that counts in the pool of a check, but cannot be asked. */
+export const canBeAsked = ({ offer }: RosterEntry): boolean => offer.some(Boolean);
 export const operatorsIn = (roster: Roster): number => distinct(roster.entries.map(({ operator }) => operator)).length;
 export const neighbourhoodsIn = (roster: Roster): number =>
   distinct(roster.entries.map((entry) => entry.neighbourhood)).length;
@@ -28,6 +32,7 @@ function firstOfEach(order: RosterEntry[], group: "operator" | "neighbourhood"):
 /** All who may be asked, and so may get the key of the input, in the order of the draw. */
 export function drawnMembers(roster: Roster, terms: Agreement, beacon: Bytes): RosterEntry[] {
   const order = drawOrder(roster.entries, digest("draw", valueDigest(terms), beacon));
+  if (terms.proof.method === "confirm") return order.filter(canBeAsked);
   const candidates = firstOfEach(terms.by_neighbourhood ? firstOfEach(order, "neighbourhood") : order, "operator");
   return candidates.slice(0, terms.rounds * methodOf(terms.proof).places + terms.reserves);
 }

@@ -3,11 +3,12 @@ import type * as v from "../generated/values.js";
 import { WORDS } from "../generated/words.js";
 import { ascending, min } from "../model/amounts.js";
 import { type Bytes, among, distinct, hex, same } from "../model/bytes.js";
-import type { Ballot, Seat, Terms } from "./ballots.js";
+import { type Ballot, type Seat, type Terms, operatorsOf } from "./ballots.js";
+import { type Check, countEnough, isConfirmed } from "./check.js";
 import { type Method, methodOf } from "./dials.js";
-import { billed, spendAtMost } from "./pricing.js";
+import { billed, fuelOf, priceOfFuel } from "./pricing.js";
+import { COHORT_MAX } from "./selection.js";
 
-const COHORT_MAX = 64;
 type Due = Omit<v.Payment, "source">;
 
 /** `paid` says that an accepted result was delivered. */
@@ -22,20 +23,48 @@ export interface Judgement {
 export const hasFailed = ({ claim }: Seat): boolean => !!claim && !WORDS.votable.includes(claim.vote.status);
 const membersOf = (seats: readonly Seat[]) => seats.map(({ member }) => member);
 
-/** In a receipt, no opening stands without its closing. */
-function tallied(method: Method, { round, close, seats, assigned }: Ballot): v.Tally {
-  if (!close)
-    return { round, outcome: "short", agreed: [], dissented: [], failed: [], silent: assigned.slice(0, COHORT_MAX) };
-  const width = method.width(round, close);
-  const counted = seats.filter(({ member }) => among(close.members, member));
-  const opened = counted.filter(({ claim }) => claim);
+/** The seats of each vote, and those of the commonest one. */
+function byVote(opened: readonly Seat[]): { groups: Seat[][]; best: Seat[] } {
   const groups: Seat[][] = [];
   for (const seat of opened.filter((each) => !hasFailed(each))) {
     const group = groups.find(([first]) => same(first.claim!.vote, seat.claim!.vote));
     if (group) group.push(seat);
     else groups.push([seat]);
   }
-  const best = groups.reduce((most, group) => (group.length > most.length ? group : most), []);
+  return { groups, best: groups.reduce((most, group) => (group.length > most.length ? group : most), []) };
+}
+
+/**
+ * The draw counts only with the opening of the commitment that it followed, and only while nobody differs from that.
+ * A result is final once the requester's node has acknowledged it.
+ */
+function talliedCheck(check: Check, { round, seats, received }: Ballot): v.Tally {
+  const opened = seats.filter(({ claim }) => claim);
+  const { groups, best } = byVote(opened);
+  const posted = opened.find(({ commitment }) => same(commitment, check.drawn?.commitment));
+  const isDisputed = groups.length > 1 || !best.includes(posted ?? opened[0]);
+  const stands =
+    best.length >= countEnough(check.pool.length, check.copies, check.allowsThinPool && !isDisputed) ||
+    (posted && !isDisputed && isConfirmed(check, operatorsOf(check, [posted])[0], operatorsOf(check, best)));
+  const winners = stands && received.length ? best : [];
+  return {
+    round,
+    outcome: winners.length ? "accepted" : groups.length > 1 ? "split" : "short",
+    agreed: membersOf(winners),
+    dissented: membersOf(opened.filter((seat) => !hasFailed(seat) && !winners.includes(seat))),
+    failed: membersOf(opened.filter(hasFailed)),
+    silent: membersOf(seats.filter(({ claim }) => !claim)),
+  };
+}
+
+/** In the receipt of a vote, no opening stands without its closing. */
+function tallied(method: Method, { round, close, seats, assigned }: Ballot): v.Tally {
+  if (!close)
+    return { round, outcome: "short", agreed: [], dissented: [], failed: [], silent: assigned.slice(0, COHORT_MAX) };
+  const width = method.width(round, close);
+  const counted = seats.filter(({ member }) => among(close.members, member));
+  const opened = counted.filter(({ claim }) => claim);
+  const { groups, best } = byVote(opened);
   const winners = best.length >= method.needed(width) ? best : [];
   const couldWin = best.length + width - opened.length >= method.needed(width);
   return {
@@ -59,7 +88,7 @@ export function judged(terms: Terms, ballots: readonly Ballot[], cancelled = fal
     dues.push(...accounts.map((account) => ({ account, reason, amount_micro: amount(prices.get(hex(account))!) })));
   let [vote, paid, reexecuted]: [v.Vote | null, boolean, boolean] = [null, false, false];
   for (const ballot of ballots) {
-    const ended = tallied(method, ballot);
+    const ended = terms.check ? talliedCheck(terms.check, ballot) : tallied(method, ballot);
     rounds.push(ended);
     const agreed = ballot.seats.filter(({ member }) => among(ended.agreed, member)).map(({ claim }) => claim!);
     const arrived = agreed.map((claim) => claim.result_digest).filter((result) => among(ballot.received, result));
@@ -107,7 +136,7 @@ function withSplitPaid(terms: Terms, ballots: readonly Ballot[], rounds: readonl
     return dues.map((due): Due => {
       if (!among(leading, due.account)) return due;
       const offered = terms.prices.get(hex(due.account))!;
-      const bills = voters.map(({ claim }) => billed(offered, terms.job, [claim!]));
+      const bills = voters.map(({ claim }) => priceOfFuel(offered, fuelOf(claim!)));
       while (bills.length < methodOf(terms.agreement.proof).places) bills.push(offered.base_micro);
       const middle = bills.sort(ascending)[(bills.length - 1) >> 1];
       return { ...due, reason: "price", amount_micro: min(middle, terms.agreement.price_max_micro) };
@@ -116,10 +145,9 @@ function withSplitPaid(terms: Terms, ballots: readonly Ballot[], rounds: readonl
   return dues;
 }
 
-/** The dues in their order while there is money, and then the refund, which includes `backMicro`. */
-export function payments(agreement: v.Agreement, dues: readonly Due[], backMicro: bigint): v.Payment[] {
-  const source = agreement.requester;
-  let left = spendAtMost(agreement);
+/** The dues in their order while `heldMicro` lasts, and then the refund, which includes `backMicro`. */
+export function payments(source: Bytes, dues: readonly Due[], heldMicro: bigint, backMicro: bigint): v.Payment[] {
+  let left = heldMicro;
   const paid = dues.map((due): v.Payment => {
     const amount_micro = min(due.amount_micro, left);
     left -= amount_micro;
