@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import ExitStack, suppress
 from http import HTTPStatus
@@ -232,7 +233,7 @@ async def _fit_draft(client: Client, draft: Draft) -> Draft:
     try:
         fitted, found = await client.fit(draft)
     except errors.CohortTooLarge as error:
-        error.fix = error.fix.replace("--proof ", "-F proof=")
+        error.fix = re.sub(r"--(proof|replication) ", r"-F \1=", error.fix)
         raise
     if found.error:
         fix = "run quorate quote to see who was left out, and why"

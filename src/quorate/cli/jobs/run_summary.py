@@ -100,8 +100,9 @@ def announce(draft: Draft, quote: Quote) -> None:
     if draft.tier.words.warning:
         render.note(draft.tier.words.warning)
     render.note_field("sealed" if draft.private else "public", sent_line(draft, seals_program=quote.seals_program))
-    if draft.private and draft.proof.is_check and quote.risk and quote.risk.operators > draft.proof.replicas:
-        further = f"up to all {quote.risk.operators} in a dispute, or if some are away"
+    pool = len({offer.operator for offer in quote.offers})
+    if draft.private and draft.proof.is_check and pool > draft.proof.replicas:
+        further = f"up to all {pool} in a dispute, or if some are away"
         render.note_field("", further if draft.demands.operators else f"{further}; --operators limits them")
     if quote.bond_fees_micro:
         render.note_field(

@@ -174,6 +174,7 @@ def within_offers(draft: Draft, offers: Sequence[OfferLine], removed: Sequence[s
         draft = dataclasses.replace(draft, proof=pair)
     elif draft.seeks_quorum:
         advice = advise_on_operators(len(offers), _operators(offers))
+        advice += "; or pass --replication 2, which two colluders defeat" if _operators(offers) == PAIR.replicas else ""
         fix = f"{advice}; or pass --proof trust: nobody checks the result then"
         away = out_of_reach(sum(line.startswith(f"rule {UNREACHABLE} ") for line in removed))
         vote = usual_quorum(_operators(offers), f"the job{away}", fix)

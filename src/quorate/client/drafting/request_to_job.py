@@ -282,7 +282,7 @@ def prepare_model(request: RunRequest) -> ModelStart:
         request.program, request.inputs[0], one_in=request.one_in, companions=files, memory_bytes=memory_bytes
     )
     if start.outline.is_random:
-        request.note("the model draws random numbers, so it gets no spot checks")
+        request.note("the model draws random numbers, so no second run can check it")
     return start
 
 

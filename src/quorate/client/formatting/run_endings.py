@@ -247,8 +247,9 @@ def out_of_stack() -> errors.JobFailed:
 def advise_on_sleepers(view: JobView) -> str:
     """Return the ways out for a job that waits for the operators in `view.awaited`."""
     return (
-        f"wait, or run quorate cancel {view.job[:12]} and submit it again with --operators (three or more that are "
-        "online) or --allow thin-pool; if an operator has left for good, a governor can run quorate network remove"
+        f"wait, or run quorate cancel {view.job[:12]} and submit it again with --operators and the others' names, or "
+        "with --allow thin-pool (if only two are online, add --replication 2); if an operator has left for good, a "
+        "governor can run quorate network remove"
     )
 
 
