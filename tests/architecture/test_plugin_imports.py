@@ -21,34 +21,26 @@ NODES = [node for path in FILES for node in ast.walk(ast.parse(path.read_text())
 CLASSES = {"compute": quorate.Client, "builder": Builder, "result": quorate.Result, "view": quorate.JobView}
 """The plugin's names for Quorate's objects."""
 INTERNAL_NAMES = {
-    "quorate.client.batches.operator_pool.OperatorPool",
-    "quorate.client.batches.quoted_odds.describe_batch_odds",
-    "quorate.client.batches.quoted_odds.describe_too_few",
-    "quorate.client.results.remarks.Remark",
-    "quorate.client.results.remarks.find_remarks",
-    "quorate.model.protocols.awaits_upgrade",
-    "quorate.verify.patient_odds.REDRAWS_MAX",
-}
-"""The plugin ships with Quorate, and shares its reader of remarks, and a batch's odds and its rules for waiting."""
-CONFIRMATION_NAMES = {
     f"quorate.{module}.{name}"
     for module, names in {
-        "client.batches.batch_process": "try_lock",
-        "client.batches.confirm_progress": "ConfirmProgress explain_stop list_outvoted",
-        "client.batches.confirm_terms": "ConfirmOdds build_pool describe_disputes share_budget",
-        "client.batches.confirmer": "Confirmer UNREADABLE explain_claim",
-        "client.batches.copy_store": "CopyStore",
+        "client.batches": "old_copies",
         "client.batches.records": "Batch",
-        "client.batches.terms": "compute_most_micro",
-        "client.client": "COLLUDERS_PER_MILLE",
-        "files.private": "make_private_folder",
-        "verify.confirmation.state": "CONFIRM COPIES_MAX COPIES_MIN SEQUENCE_COPIES Claim Pool",
-        "verify.patient_odds": "count_two_thirds",
+        "client.batches.terms": "compute_most_micro describe_awaited describe_odds describe_outvoted describe_readers"
+        " limit_price",
+        "client.drafting.defaults": "Fitted",
+        "client.functions.pacer": "may_draw_again",
+        "client.keys.keyring": "keyring_of",
+        "client.results.remarks": "Remark find_remarks",
+        "home.config": "home_folder",
+        "model.demands": "ProofMethod THIN_POOL",
+        "model.job_listing": "is_copy",
+        "model.protocols": "awaits_upgrade",
+        "verify.methods": "CHECK",
+        "verify.methods.confirm": "COPIES_MIN",
     }.items()
     for name in names.split()
 }
-CONFIRMATION_METHODS = {"hold_inputs"}
-"""It also drives the confirmation of batches, because a copy of those rules would need its own proof."""
+"""The plugin ships with Quorate. It shares its reader of remarks, and the terms and the old copies of batches."""
 
 
 def test_it_imports_only_public_names() -> None:
@@ -61,9 +53,7 @@ def test_it_imports_only_public_names() -> None:
         f"{node.module}.{one.name}" for node in NODES if isinstance(node, ast.ImportFrom) for one in node.names
     }
     assert "quorate" in imported
-    assert {
-        name for name in imported if name.split(".")[0] == "quorate"
-    } <= public | INTERNAL_NAMES | CONFIRMATION_NAMES
+    assert {name for name in imported if name.split(".")[0] == "quorate"} <= public | INTERNAL_NAMES
 
 
 def test_it_uses_no_internal_attribute() -> None:
@@ -72,7 +62,7 @@ def test_it_uses_no_internal_attribute() -> None:
     assert ("compute", "submit") in used
     assert {name for owner, name in used if owner == "quorate"} <= set(quorate.__all__)
     for owner, name in used:
-        if owner in CLASSES and name not in CONFIRMATION_METHODS:
+        if owner in CLASSES:
             assert name != "api"
             assert not name.startswith("_")
             assert "For internal use" not in (inspect.getdoc(getattr(CLASSES[owner], name, None)) or ""), name

@@ -10,8 +10,20 @@ from tests.releases import stored_forms
 from tests.releases.frozen.files import RELEASES
 from tests.releases.surface.compare import lost
 
-IGNORED_FIELDS = ("client/batches options: .use_entrypoint ",)
-"""Readers skip these fields. The stored digests of a batch's runs show whether it has used the entry point."""
+UNREAD_OF_RUNS = """asked{} claims[].drawn_after claims[].fuel claims[].has_ draws extra_copies first_draw
+    has_exact_fuel last_draw number passed retried run_ms"""
+UNREAD_OF_STANDING = """clock_ms dispute_left_ms draws dropped low_billers matche pool.operators runs_added secret
+    stop.subject undelivered"""
+IGNORED_FIELDS = (
+    "client/batches options: .use_entrypoint ",
+    "client/batches activity: .holders",
+    "client/batches confirmation:",
+    *(f"client/batches order: .confirm.{name}" for name in ("limits", "program", "scratch_bytes", "pool.operators")),
+    *(f"client/batches confirmed run: .{name}" for name in UNREAD_OF_RUNS.split()),
+    *(f"client/batches standing: .{name}" for name in UNREAD_OF_STANDING.split()),
+)
+"""Readers skip these fields. The stored digests of a batch's runs show whether it has used the entry point. The others
+decided who got the next job of a batch, which the node does now."""
 
 
 @pytest.mark.parametrize("release", sorted(path.parent.name for path in RELEASES.glob("*/stored_forms.txt")))

@@ -121,7 +121,6 @@ def test_a_workflow_runs_with_a_vote_and_a_receipt_for_each_step(net: Network, f
     assert "does not declare 'side'" in printed
     assert "UNCHECKED" not in printed
     assert printed.count("no wrong result is accepted") == 1
-    assert printed.count("--quorate-proof confirm pays for about 3 runs of each step in place of 3; if 1 of") == 1
     assert printed.index("no wrong result is accepted") < printed.index("Execute 1 jobs")
     assert printed.index("providers of each job can read") < printed.index("Execute 1 jobs")
     (first,) = [view for view in flow.list_jobs() if view.name == "sort"]
@@ -474,7 +473,7 @@ def write_script(*arguments, write=steps._write_script):
 if os.path.exists("earlier"):
     steps._write_script = write_script
     steps.Step.patterns = ["out", ".quorate-step/executables"]
-    executor.Executor._save = lambda *arguments: os.kill(os.getpid(), signal.SIGKILL)
+    executor.results.fetch_result = lambda *arguments: os.kill(os.getpid(), signal.SIGKILL)
 
 rule slow:
     output: "out"
@@ -483,7 +482,7 @@ rule slow:
 """A workflow that, while the file `earlier` exists, submits a job as release 0.8.0 did, and dies before it saves it."""
 
 
-@pytest.mark.parametrize("options", [(), ("--quorate-proof", "confirm")])
+@pytest.mark.parametrize("options", [(), ("--quorate-proof", "quorum")])
 def test_a_job_of_an_earlier_release_is_not_paid_again(flow: Workflow, options: tuple[str, ...]) -> None:
     flow.write("Snakefile", KILLED_RELEASE)
     flow.write("earlier", "")

@@ -76,16 +76,15 @@ def count_jobs(client, name: str) -> int:
     return sum(view.has_result for view in client.list(1000, text=name))
 
 
-def test_a_quote_counts_the_wrong_results_and_says_if_there_can_be_none(typed):
+def test_a_quote_gives_the_odds_of_a_check_and_for_a_vote_only_those_of_one_job(typed):
     write({f"in/{number}.txt": "text" for number in range(40)})
-    line = "--replication 3 --threshold 2 --each 'in/*.txt' show.wat"
-    counts = typed(f"quote --json --colluders 50% {line}")["batch"]
-    assert 20 <= counts["wrong_runs"] < counts["thin_wrong_runs"] == 40  # two of four hold half of all panels of three
-    shown = " ".join(typed(f"quote --colluders 50% {line}").split())
-    assert f"on average {counts['wrong_runs']:g} of 40 results are wrong" in shown
-    assert "absent or left out, 40 are" in shown
-    assert "--replication 3 --threshold 3 lowers these odds" in shown
-    assert "if 1 of the 4 operators collude, no wrong result is accepted" in " ".join(typed(f"quote {line}").split())
+    line = "--each 'in/*.txt' show.wat"
+    checked = " ".join(typed(f"quote {line}").split())
+    assert "If 1 of the 4 operators here lies, no wrong result is accepted" in checked
+    assert "3 operators can read each input, and up to all 4" in checked
+    voted = " ".join(typed(f"quote --colluders 50% --replication 3 --threshold 2 {line}").split())
+    assert "If 2 of the 4 operators here collude" in voted
+    assert "This holds for one job" in voted
 
 
 def test_a_batch_saves_its_results_and_the_same_command_runs_only_what_is_missing(typed, client):
@@ -293,8 +292,8 @@ def test_a_batch_waits_for_a_pool_that_has_disappeared(typed, network, client):
     for name in network.providers:
         network.kill(name)
     try:
-        until(lambda: "operators are online" in batch.read_progress().waits_for, 120, 0.2)
-        assert "; waiting for providers: only " in typed(f"status {batch.id}")
+        until(lambda: "back online" in batch.read_progress().waits_for, 120, 0.2)
+        assert "; waiting for operators to come back online: operator-" in typed(f"status {batch.id}")
     finally:
         for name in network.providers:
             network.respawn(name)

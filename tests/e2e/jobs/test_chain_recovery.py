@@ -23,6 +23,7 @@ from quorate.api.error_codes import exit_code
 from quorate.cli.jobs import batch_feeder, chain_commands, chain_results, each_run
 from quorate.client.batches import batch_process
 from quorate.client.batches.records import Batch, list_batches
+from quorate.client.batches.terms import REDRAWS_MAX
 from quorate.client.blocking import Quorate
 from quorate.client.chains import chain_runs, local_chains, rules
 from quorate.client.chains.store import list_chains
@@ -31,7 +32,6 @@ from quorate.client.drafting import segment_drafts
 from quorate.client.results.large_files import NodeSource
 from quorate.model.units import MIB
 from quorate.node.deployment.configs import Switches
-from quorate.verify.patient_odds import REDRAWS_MAX
 
 pytestmark = pytest.mark.slow
 

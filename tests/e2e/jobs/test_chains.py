@@ -255,10 +255,9 @@ def test_a_local_chain_continues_after_an_interruption_unless_its_program_was_ed
     assert stored == [1, 1, 2, 2]
 
 
-def test_a_quote_says_that_the_odds_add_up(typed):
+def test_a_quote_says_that_it_is_for_one_segment(typed):
     line = f"{CHAIN} --colluders 75% --file last.txt count.py last.txt"
-    assert "one wrong segment would make all later ones wrong" in " ".join(typed(f"quote {line}").out.split())
-    assert json.loads(typed(f"quote --json {line}").out)["chain"]["segments"] == 100
+    assert "a wrong one makes all later ones wrong" in " ".join(typed(f"quote {line}").out.split())
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""On twelve providers of which three lie, a confirmed batch equals a plain loop, although its feeder and node end."""
+"""On twelve providers of which three lie, a checked batch equals a plain loop, although its feeder and node end."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from tests.e2e.jobs.test_batch_under_kills import PATIENCE_S, has_open_escrow, kill_at_work
 from tests.e2e.jobs.test_batches import kill_feeder
-from tests.e2e.jobs.test_confirm import read_printed, set_way
+from tests.e2e.jobs.test_confirm import flat, read_printed, set_way
 from tests.e2e.jobs.test_sweeps import write_image
 from tests.support.commands import quorate
 from tests.support.long_mode import sample
@@ -19,7 +19,6 @@ from tests.support.networks.network import QUICK_REFUNDS, Network, running, unti
 from tests.support.programs.native import native_visible
 from tests.support.programs.scripts import write
 
-from quorate.client.batches.copy_store import CopyStore
 from quorate.client.batches.records import Batch, find_batch
 from quorate.node.deployment.configs import Switches
 
@@ -52,27 +51,19 @@ def await_more_results(batch: Batch) -> None:
     until(lambda: batch.read_progress().done >= wanted, PATIENCE_S, 0.1)
 
 
-def list_draws(store: CopyStore) -> set[tuple[str, str]]:
-    runs = store.read_runs().items()
-    return {(key, name) for key, run in runs for name, request in run.asked.items() if request.due_ms is not None}
-
-
 @pytest.mark.parametrize("kind", PROGRAMS)
-def test_a_batch_equals_a_plain_loop_and_no_draw_or_payment_is_repeated(network, client, tmp_path, monkeypatch, kind):
+def test_a_batch_equals_a_plain_loop_and_no_payment_is_repeated(network, client, tmp_path, monkeypatch, kind):
     monkeypatch.chdir(tmp_path)
     write_image()
     write({"draw.py": SCRIPT, "square.sh": SHELL})
     words, plain = PROGRAMS[kind]
     before_micro = network.book().balance_micro(client.parties.requester)
-    done = quorate(network.home, "submit", "--seeds", f"1-{RUNS}", "--proof", "confirm", *words, timeout_s=PATIENCE_S)
-    assert "if 3 of the 12 operators collude" in done.stderr, done
+    done = quorate(network.home, "submit", "--seeds", f"1-{RUNS}", *words, timeout_s=PATIENCE_S)
+    assert "If 3 of the 12 operators here collude" in flat(done.stderr), done
     batch = find_batch(done.stdout.strip(), network.home)
-    store = CopyStore(batch)
     try:
         await_more_results(batch)
-        until(lambda: list_draws(store), PATIENCE_S, 0.05)
         kill_feeder(batch)
-        draws = list_draws(store)
         assert "resumed" in quorate(network.home, "status", batch.id).stderr
 
         await_more_results(batch)
@@ -86,16 +77,9 @@ def test_a_batch_equals_a_plain_loop_and_no_draw_or_payment_is_repeated(network,
     seeds = [str(seed) for seed in range(1, RUNS + 1)]
     assert read_printed() == {seed: subprocess.check_output([*plain, seed], text=True) for seed in seeds}
     progress = batch.read_progress()
-    outvoted = {one.operator for one in progress.confirmation.outvoted}
-    assert outvoted == {f"operator-{number}" for number in LIARS}
-    assert not progress.confirmation.dropped
-    runs = store.read_runs()
-    for key, name in draws:
-        is_heard = name in {claim.operator for claim in runs[key].claims}
-        assert is_heard or name in outvoted or len(runs[key].claims) > 7
-    claimed = [claim.job for run in runs.values() for claim in run.claims]
-    assert all(len({claim.operator for claim in run.claims}) == len(run.claims) for run in runs.values())
-    assert set(claimed) <= set(batch.read_payments())
+    outvoted = {note.split()[0] for note in progress.notes if "was outvoted" in note}
+    assert outvoted
+    assert outvoted <= {f"operator-{number}" for number in LIARS}
+    assert len(batch.read_payments()) == RUNS
     assert progress.paid_micro == before_micro - network.book().balance_micro(client.parties.requester)
     assert not list(Path("elements").glob("*/*.1.*"))
-    print(f"{RUNS} runs took {len(claimed)} copies in {len(batch.read_payments())} jobs")

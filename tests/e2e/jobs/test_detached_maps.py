@@ -139,11 +139,10 @@ def test_values_and_errors_are_those_of_a_map_and_only_a_retry_repeats_a_failure
     assert locate.spawn_map([3, 0, 6]).id != calls.id
 
 
-def test_a_retry_changes_only_limits_and_the_odds_are_printed(capfd, monkeypatch):
-    monkeypatch.setattr("quorate.client.functions.detached_maps.COLLUDERS_PER_MILLE", 1000)
+def test_a_retry_changes_only_limits_and_the_odds_are_printed(capfd):
     Path("table.txt").write_text("first")
     calls = locate.options(files=["table.txt"]).spawn_map([0])
-    assert "operators collude, all results can be wrong" in capfd.readouterr().err
+    assert "operators here lies, no wrong result is accepted" in capfd.readouterr().err
     with pytest.raises(errors.InvalidField, match="can change only"):
         calls.retry(seed=8)
     assert (list(calls.retry(hours=2, memory_mib=512).failed()), len(calls.jobs)) == ([0], 2)

@@ -54,7 +54,7 @@ def require_batches_go_on(commands: Commands, said: dict[str, Any]) -> None:
     for batch in ids.values():
         progress = commands.ask(HOME, f"status {batch}")
         assert (progress["state"], progress["done"]) == ("ended", progress["runs"]), progress
-    for kind in sorted(ids.keys() & {"each", "map", "rows"}):
+    for kind in sorted(ids.keys() & {"confirmed", "each", "map", "rows"}):
         jobs = {run["file"]: run["job"] for run in commands.ask(HOME, f"list {ids[kind]}")["runs"]}
         assert said["jobs"][kind].items() <= jobs.items(), "a run was paid for twice"
     if "remark" in said:  # since release 0.7.1
@@ -87,4 +87,6 @@ def require_sweeps_done(commands: Commands, ids: dict[str, str]) -> None:
         assert f"{row['word']}\0" in (files / "tabled" / row["directory"] / "printed-output.txt").read_text()
     for seed in range(1, COUNT + 1):
         assert f"seed{seed}\0" in (files / f"seeded/elements/{seed}/printed-output.txt").read_text()
-    assert commands.ask(HOME, f"status {ids['confirmed']}")["confirmation"]["provisional"] is False
+    for run in commands.ask(HOME, f"list {ids['confirmed']}")["runs"]:
+        view = commands.ask(HOME, f"status {run['job']}")
+        assert view["proof"] == "confirm" or view["name"].endswith("(copy)"), "a new job was not checked"

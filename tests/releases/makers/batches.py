@@ -66,7 +66,7 @@ def interrupt(name: str) -> dict[str, str]:
         assert unfinished, "the batch has ended before it could be interrupted"
         for job in {run.job for run in unfinished if run.job}:
             attempt(HOME, f"status {job} --watch")
-        if not (progress.chain or progress.confirmation):
+        if not progress.chain:
             # So later code must draft a job, even if the feeder has submitted all runs.
             batch.record_key([unfinished[-1].place], "", 0)
     (batch.folder / CANCEL_FILE).unlink()

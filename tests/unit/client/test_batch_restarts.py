@@ -29,6 +29,7 @@ from quorate.client.batches.records import (
     open_batch,
 )
 from quorate.client.batches.starting import claim_batch, start_batch
+from quorate.client.batches.terms import REDRAWS_MAX
 from quorate.client.drafting.defaults import QUORUM
 from quorate.client.each.file_drafts import digest_settings, find_files
 from quorate.client.each.file_results import open_results
@@ -36,7 +37,6 @@ from quorate.client.results.array_elements import Element
 from quorate.execute.containers.packing import oci_archive
 from quorate.model.runs.workspace import RunInput
 from quorate.model.serialization.codec import decode
-from quorate.verify.patient_odds import REDRAWS_MAX
 
 ORDER = BatchOrder(
     name="fit",
@@ -108,8 +108,7 @@ def test_the_job_of_an_edited_file_is_cancelled_and_its_price_counts(batch, feed
         wait_all=lambda jobs: [SimpleNamespace(job=job, paid_micro=7, has_result=False) for job in jobs],
     )
     monkeypatch.setattr(batch_process, "connect", lambda home: contextlib.nullcontext(node))
-    keyring = SimpleNamespace(job_under=bytes.fromhex)
-    monkeypatch.setattr(batch_process, "keyring_of", lambda home: keyring)
+    monkeypatch.setattr(Batch, "find_job", lambda batch, key: key)
     start(batch, [RUN._replace(digest="new"), kept])
     assert (batch.read_payments(), batch.list_runs()[1]) == ({"aa": 7}, kept)
     assert batch.read_order().most_micro == 7 + (2 + REDRAWS_MAX) * ORDER.run_most_micro
@@ -138,7 +137,7 @@ def test_logs_says_that_an_id_names_a_batch(batch, feeders, monkeypatch):
 
 def test_a_cancel_while_the_node_is_down_stops_the_feeder_and_can_be_repeated(batch, feeders, monkeypatch):
     start(batch, [RUN._replace(state="running", key="aa")])
-    monkeypatch.setattr(batch_process, "keyring_of", lambda home: SimpleNamespace(job_under=bytes.fromhex))
+    monkeypatch.setattr(Batch, "find_job", lambda batch, key: key)
     with pytest.raises(errors.NoNetwork, match="cancel it again"):
         cancellation.cancel_one(batch.id, None, is_json=False)
     assert not batch_process.resume(batch)

@@ -1,4 +1,4 @@
-"""The feeder keeps a batch within its quoted price and odds, and records truly how it has ended."""
+"""The feeder keeps a batch within its quoted price, and records truly how it has ended."""
 
 from __future__ import annotations
 
@@ -17,20 +17,18 @@ from quorate.cli.jobs import batch_commands
 from quorate.cli.jobs.each_run import draft_each
 from quorate.cli.options.job_options import JobOptions
 from quorate.client.batches.records import Batch, BatchProgress, BatchRun, open_batch
-from quorate.client.batches.terms import read_vote_terms
+from quorate.client.batches.terms import REDRAWS_MAX
 from quorate.client.draft import Draft
-from quorate.client.drafting.defaults import QUORUM, Fitted
-from quorate.client.each import confirmed_runs, run_work
+from quorate.client.drafting.defaults import CONFIRM, QUORUM, Fitted
+from quorate.client.each import run_work
 from quorate.client.each.batch_runs import feed_batch
 from quorate.client.each.file_drafts import find_files
 from quorate.client.each.file_results import open_results
 from quorate.client.each.run_work import RunWork
 from quorate.client.keys.keyring import Keyring
 from quorate.client.results.array_elements import Element
-from quorate.errors import UnaffordableJob
 from quorate.model.network import NEW_NETWORK_LIMITS
 from quorate.model.units import DAY_MS
-from quorate.verify.patient_odds import REDRAWS_MAX
 
 PRICE_MICRO = 400
 STEPS_MAX = 50
@@ -51,7 +49,9 @@ class FakeClient:
         self.pool = [SimpleNamespace(node=name, operator=name, state="ready", slots=1) for name in "abcdefghi"]
         self.jobs: dict[str, str] = {}
         """The id of each job, by its idempotency key."""
-        self.shunned: list[tuple[str, ...]] = []
+        self.drafts: list[Draft] = []
+        self.awaited: tuple[str, ...] = ()
+        self.outvoted: tuple[str, ...] = ()
         self._lost = lost
         self._polled: set[str] = set()
 
@@ -60,28 +60,23 @@ class FakeClient:
 
     def fit(self, draft: Draft) -> Fitted:
         prices = {"most_micro": PRICE_MICRO, "attempts_micro": 0, "bond_fees_micro": 0}
-        risk = SimpleNamespace(thin_operators=6)
-        return Fitted(draft, SimpleNamespace(error="", offers=self.pool, removed=(), replicas=4, risk=risk, **prices))
+        return Fitted(draft, SimpleNamespace(error="", offers=self.pool, escrow_micro=PRICE_MICRO, **prices))
 
     def submit(self, draft: Draft, key: str) -> str:
-        self.shunned.append(draft.demands.shunned)
+        self.drafts.append(draft)
         self.jobs[key] = f"{len(self.jobs):064x}"
         return self.jobs[key]
 
     def status(self, job: str) -> SimpleNamespace:
         error = errors.TransferTimeout.__name__ if int(job, 16) in self._lost else ""
-        ended = job in self._polled
+        ended = job in self._polled and not self.awaited
+        check = {"proof": "quorum", "awaited": self.awaited, "outvoted": self.outvoted}
         vote = {"replicas": 4, "replied": 0, "away": 0, "agreed": 3, "round": 1, "has_split_vote": False, "detail": ""}
         stage = {"state": "ended" if ended else "running", "ended": ended, "settled": ended, "needs_wraps": False}
         price = {"paid_micro": PRICE_MICRO, "price_max_micro": PRICE_MICRO}
         return SimpleNamespace(
-            job=job, error=error, output_media="", elements=1, elapsed_ms=DAY_MS, **price, **vote, **stage
+            job=job, error=error, output_media="", elements=1, elapsed_ms=DAY_MS, **price, **vote, **stage, **check
         )
-
-    def explain(self, job: str) -> SimpleNamespace:
-        """Operator `c` has not started."""
-        members = [SimpleNamespace(node=name, round=1, said="ack" if name == "c" else "commit") for name in "abcd"]
-        return SimpleNamespace(round=1, members=members, ranking=self.pool)
 
     def wait_settled(self, job: str, timeout_s: float | None = None) -> SimpleNamespace:
         return self.status(job)
@@ -112,12 +107,12 @@ def batch(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Batch:
     return open_batch("4f1c09aa")
 
 
-def feed(batch: Batch, client: FakeClient, runs: int, jobs_max: int = 100) -> BatchProgress:
+def feed(batch: Batch, client: FakeClient, runs: int, jobs_max: int = 100, **terms: object) -> BatchProgress:
     """Start or continue a batch that was quoted on the whole pool, and may cost as much as `jobs_max` jobs."""
     for number in range(runs):
         Path(f"{number}.txt").write_text(str(number))
     drafts = draft_each(find_files("*.txt", Path("elements")), ["idle.wat"], JobOptions(), Path("elements"), here=False)
-    terms = read_vote_terms(FakeClient().fit(SimpleNamespace(proof=QUORUM)))
+    terms = {"proof": QUORUM, "operators": tuple("abcdefghi"), "operators_min": 0} | terms
     order = msgspec.structs.replace(ORDER, most_micro=jobs_max * PRICE_MICRO, **terms)
     fresh = [BatchRun(place, file.name, drafts.names[place]) for place, file in enumerate(drafts.runs)]
     batch.begin(order, batch.list_runs() if batch.exists() else fresh)
@@ -133,22 +128,34 @@ def test_no_job_starts_that_could_exceed_the_highest_price(batch):
     assert "above its highest price" in progress.error.message
 
 
-def test_a_run_gets_only_as_many_draws_as_its_odds_include(batch):
+def test_a_run_gets_only_a_few_further_draws(batch):
     client = FakeClient(lost=range(100))
     progress = feed(batch, client, runs=1)
     assert (len(client.jobs), progress.failed) == (1 + REDRAWS_MAX, 1)
 
 
-def test_an_operator_that_has_held_a_job_is_named_and_left_out_also_after_a_restart(batch, monkeypatch):
-    client = FakeClient(lost=[0])
-    progress = feed(batch, client, runs=1)
-    assert client.shunned == [(), ("c",)]
-    assert progress.notes[0].startswith("a job waited a day for c, so later draws leave them out")
+def test_no_check_can_grow_beyond_the_highest_price_of_its_batch(batch):
+    client = FakeClient()
+    progress = feed(batch, client, runs=5, jobs_max=3, proof=CONFIRM)
+    signed = [draft.budget_micro + draft.spare_micro for draft in client.drafts]
+    assert signed == [2 * PRICE_MICRO, 2 * PRICE_MICRO, PRICE_MICRO]
+    assert (progress.state, progress.paid_micro) == ("stopped", 3 * PRICE_MICRO)
 
-    batch.record_key([0], "", 0)
-    monkeypatch.setattr(batch, "begin", lambda order, runs: None)  # only the feeder starts again
-    feed(batch, client, runs=1)
-    assert client.shunned[2:] == [("c",)]
+
+@pytest.mark.parametrize(("options", "proof"), [({}, CONFIRM), ({"proof": "quorum"}, QUORUM)])
+def test_the_default_vote_of_an_earlier_release_goes_on_as_a_check(batch, options, proof):
+    client = FakeClient()
+    feed(batch, client, runs=1, operators_min=6, options=options)
+    assert [draft.proof for draft in client.drafts] == [proof]
+
+
+def test_a_batch_names_the_operators_that_it_waits_for_and_those_that_were_outvoted(batch):
+    client = FakeClient()
+    client.awaited = ("b", "a")
+    assert feed(batch, client, runs=1, proof=CONFIRM).waits_for == "operators to come back online: a, b"
+    client.awaited, client.outvoted = (), ("c",)
+    (note,) = feed(batch, client, runs=1, proof=CONFIRM).notes
+    assert note.startswith("c was outvoted")
 
 
 def test_a_price_that_an_earlier_feeder_has_stored_counts_once(batch, monkeypatch):
@@ -159,14 +166,6 @@ def test_a_price_that_an_earlier_feeder_has_stored_counts_once(batch, monkeypatc
     batch.record_states([(0, "running", batch.list_runs()[0].job, None)])
     progress = feed(batch, client, runs=2, jobs_max=2)
     assert (progress.state, progress.done, progress.paid_micro) == ("ended", 2, 2 * PRICE_MICRO)
-
-
-def test_a_pool_that_is_thinner_than_the_quote_allows_gets_no_job(batch):
-    client = FakeClient()
-    del client.pool[5:]
-    progress = feed(batch, client, runs=1)
-    assert (client.jobs, progress.state) == ({}, "running")
-    assert "only 5 operators are online, and the quoted odds need 6" in progress.waits_for
 
 
 def test_a_batch_has_not_ended_while_a_run_needs_a_fresh_draw(batch):
@@ -184,23 +183,3 @@ def test_a_price_is_stored_only_once_it_is_settled(batch):
 
     feed(batch, SlowLedger(), runs=1)
     assert list(batch.read_payments().values()) == [7]
-
-
-def test_only_a_lasting_shortage_of_credits_stops_a_confirmed_batch(monkeypatch):
-    other_jobs = []
-    batch = SimpleNamespace(
-        _low_balance_since_ms=None,
-        _confirmer=SimpleNamespace(open={}, shortage=UnaffordableJob("too little", field="balance")),
-        _state=SimpleNamespace(standing=SimpleNamespace(stop=None)),
-        _compute=SimpleNamespace(list=lambda *_, **__: other_jobs),
-    )
-
-    def is_over_at(seconds):
-        monkeypatch.setattr(confirmed_runs, "wall_clock", SimpleNamespace(now_ms=lambda: 1000 * seconds))
-        return confirmed_runs.ConfirmedRuns.is_over.fget(batch)
-
-    assert not is_over_at(0)
-    other_jobs.append("running")
-    assert not is_over_at(20)
-    other_jobs.clear()
-    assert [is_over_at(seconds) for seconds in (21, 30, 31)] == [False, False, True]

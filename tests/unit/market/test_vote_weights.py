@@ -40,19 +40,9 @@ def test_a_score_above_the_median_earns_nothing():
     assert weigh(sized(*[(4, 1)] * 5), [300, 500, 500, 9_000, 10_000]) == [300, 500, 500, 500, 500]
 
 
-def test_the_quote_includes_the_substitute_the_further_rounds_and_a_thin_pool():
+def test_the_quote_includes_the_substitute_and_the_further_rounds():
     asked, terms = match(sized(*[(4, 1)] * 12))
     risk = estimate_risk(asked.job.core, terms, 250)
     assert risk.wrong_ppb == 18_181_819
     assert risk.worst_wrong_ppb == 45_454_546, "all three colluders are among the first five of twelve"
-    assert (risk.thin_operators, risk.thin_wrong_ppb) == (8, 178_571_429)
     assert risk.under_load.endswith("at most 4.55 %.")
-
-
-def test_the_odds_of_a_batch_are_above_those_of_one_job_and_three_of_three_is_named_where_it_helps():
-    asked, terms = match(sized(*[(4, 1)] * 12))
-    risk = estimate_risk(asked.job.core, terms, 250)
-    assert 2 * risk.wrong_ppb < risk.batch_wrong_ppb < risk.thin_batch_wrong_ppb < 500_000_000
-    assert risk.is_three_of_three_safer
-    few = estimate_risk(asked.job.core, terms, 100)
-    assert (few.batch_wrong_ppb, few.thin_batch_wrong_ppb, few.is_three_of_three_safer) == (0, 0, False)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from types import SimpleNamespace
@@ -11,7 +10,12 @@ import pytest
 
 pytest.importorskip("snakemake", reason="the plugin needs the extra [snakemake]")
 
+import msgspec
+from tests.unit.client.test_old_copies import PAIR, TABLES, copied
+
 from quorate import errors
+from quorate.client.batches.records import Batch
+from quorate.client.drafting.defaults import QUORUM
 from quorate.model.protocols import NEWEST, require_upgraded
 from snakemake_executor_plugin_quorate import ExecutorSettings, executor, results, runner
 from snakemake_executor_plugin_quorate.metadata import read_metadata
@@ -36,7 +40,7 @@ class ScriptedRunner(runner.Runner):
         if self.shortages:
             self.shortages -= 1
             raise errors.CohortTooLarge("too few providers")
-        return SimpleNamespace(hold="usual"), SimpleNamespace(escrow_micro=ESCROW_MICRO, replicas=1)
+        return SimpleNamespace(hold="usual", proof=QUORUM), SimpleNamespace(escrow_micro=ESCROW_MICRO)
 
     def submit(self, draft: object, key: str) -> str:
         self.keys.append(key)
@@ -47,7 +51,8 @@ class ScriptedRunner(runner.Runner):
         ending = self.endings.pop(0) if self.endings else ""
         is_split = ending == "split"
         error = "JobRejected" if is_split else ending
-        return SimpleNamespace(has_result=not error, error=error, has_split_vote=is_split, paid_micro=PRICE_MICRO)
+        vote = {"proof": "quorum", "round": 1, "outvoted": (), "has_split_vote": is_split, "detail": "", "state": ""}
+        return SimpleNamespace(has_result=not error, error=error, paid_micro=PRICE_MICRO, **vote)
 
 
 @pytest.fixture(autouse=True)
@@ -55,18 +60,6 @@ def quick_polls(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(runner, "POLL_S", 0.001)
     monkeypatch.setattr(runner, "SHORTAGE_POLL_S", 0.001)
-
-
-@pytest.mark.parametrize("accepts", [False, True])
-def test_the_option_for_a_smaller_pool_reaches_the_pool(accepts: bool) -> None:
-    offers = [SimpleNamespace(operator=name) for name in "abcdefghi"]
-    online = [SimpleNamespace(node=name, operator=name, state="ready", slots=1) for name in "abcd"]
-    compute = SimpleNamespace(providers=lambda: SimpleNamespace(providers=online))
-    pool = runner.Runner(compute, ExecutorSettings(accept_smaller_pool=accepts), print).pool
-    pool.observe_first_quote(SimpleNamespace(offers=offers, risk=None))
-    thin = SimpleNamespace(offers=offers[:4], risk=None, replicas=4, removed=(), error="")
-    with contextlib.nullcontext() if accepts else pytest.raises(runner.ThinPoolError):
-        pool.require_quoted_odds(thin)
 
 
 def make_step(output: str = "out") -> Step:
@@ -150,6 +143,22 @@ def test_a_job_is_continued_with_any_variant_of_its_image(program: str, is_conti
     scripted.run(step)
     assert (scripted.keys == []) == is_continued
     assert ["is replaced" in note for note in notes] == [not is_continued]
+
+
+def test_only_a_step_whose_copies_agreed_under_an_earlier_release_keeps_a_job(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setenv("QUORATE_HOME", str(tmp_path))
+    runs = {"agreed": copied(a="x", b="x"), "alone": copied(c="x", asked="d")}
+    for key in runs:
+        runner.Records("jobs").put(key, {"digest": "", "key": key, "job": ""})
+    runner.OLD_COPIES.mkdir()
+    with Batch(runner.OLD_COPIES).transaction() as database:
+        database.executescript(TABLES)
+        database.execute("INSERT INTO confirm_standing VALUES (0, ?)", (msgspec.json.encode(PAIR),))
+        rows = [(key, msgspec.json.encode(run)) for key, run in runs.items()]
+        database.executemany("INSERT INTO confirm_runs VALUES (?, ?, 0, '')", rows)
+    jobs = ScriptedRunner().jobs.copy()
+    assert {name: record["job"] for name, record in jobs.items()} == {"agreed": "job-a", "alone": ""}
+    assert not runner.OLD_COPIES.exists()
 
 
 def test_a_new_date_of_a_directory_does_not_make_a_resumed_step_pay_again() -> None:

@@ -3,10 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from functools import partial
-from pathlib import Path
-from random import Random
 from unittest.mock import patch
 
 import pytest
@@ -15,15 +12,12 @@ from tests.world.ledger.test_bonds import bought
 from tests.world.ledger.test_bonds import draft as bonded_draft
 from tests.world.ledger.test_upgrades import releases
 from tests.world.market.batches import run_blocking
-from tests.world.market.confirmed_feeder import Feeder, MortalBatch
 from tests.world.products.offices import Office, step
 from tests.world.simulation.earlier_release import earlier_release
 from tests.world.simulation.genesis import FOUNDER
 from tests.world.simulation.world import World, play
 
 from quorate.api.handlers import REQUESTER
-from quorate.client.batches.confirmer import Confirmer
-from quorate.client.batches.copy_store import CopyStore
 from quorate.client.blocking import Quorate
 from quorate.client.draft import Draft
 from quorate.client.functions import part_window
@@ -119,28 +113,6 @@ def test_a_node_that_refuses_a_booking_keeps_running() -> None:
         assert await world.result(await world.customers[0].submit(world.draft(b"abc", "trust"))) == b"cba"
 
     play(story, providers=1)
-
-
-def test_a_refused_copy_leaves_no_key_that_would_buy_a_second_job(tmp_path: Path) -> None:
-    async def story(world: World) -> None:
-        client, draft = world.customers[0], world.draft(b"abc", proof="trust")
-        feeder, store = Feeder(lambda run, previous: draft, runs=1, copies=2), CopyStore(batch)
-        with earlier_release():
-            await feeder.prepare(client)
-        store.begin(feeder.pool)
-
-        def attempt(compute: Quorate) -> None:
-            confirmer = Confirmer(compute, store, None)
-            confirmer.add("run", draft, feeder.most_micro)
-            confirmer.advance()
-
-        with pytest.raises(NotServing, match="quorate network upgrade"):
-            await run_blocking(client, attempt)
-        assert store.list_open_copies() == []
-
-    batch = MortalBatch(tmp_path, Random(0))
-    with contextlib.closing(batch.database):
-        play(story, protocol=NEWEST - 1, providers=4)
 
 
 class AttachedMap(PartWindow):
