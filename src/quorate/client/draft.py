@@ -419,7 +419,7 @@ class Draft:
             del rest["local_files"]
         if "proof" in rest and self.proof.is_check:  # release 0.8.0 named it as so many unchecked copies
             rest |= {
-                "proof": msgspec.structs.replace(self.proof, method="trust", replicas=1),
+                "proof": msgspec.structs.replace(self.proof, method="trust", replicas=1, one_in=1),
                 "copies": self.proof.replicas,
             }
         if not isinstance(self.seed, int):  # a repeated submission finds the job, with the seed that it has drawn
