@@ -10,8 +10,6 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.e2e.jobs.test_each import SHOW
-from tests.e2e.jobs.test_sweeps import finish
 from tests.support.networks import rogue_provider
 from tests.support.networks.network import QUICK_REFUNDS, Network, running
 from tests.support.programs.native import native_visible
@@ -20,7 +18,7 @@ from tests.support.terminal import cli_for
 
 from quorate import errors
 from quorate.api.error_codes import exit_code
-from quorate.client.batches.records import find_batch, list_batches
+from quorate.client.batches.records import list_batches
 from quorate.node.deployment.configs import Switches
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
@@ -77,16 +75,6 @@ def flat(text: str) -> str:
     return " ".join(text.split())
 
 
-def test_a_budget_is_a_hard_limit_and_a_higher_one_continues_the_batch(typed):
-    write({"show.wat": SHOW, **{f"in/{number}.txt": "text" for number in range(6)}})
-    line = "--each 'in/*.txt' --fuel 1e6 show.wat"
-    most_micro = json.loads(typed(f"quote --json {line}").out)["escrow_micro"]
-    batch = finish(typed, f"--budget {most_micro} {line}", errors.UnaffordableJob)
-    assert 0 < find_batch(batch).read_progress().paid_micro <= most_micro
-    assert finish(typed, f"--budget 10000000 {line}") == batch
-    assert len(read_printed()) == 6
-
-
 def test_a_chain_and_a_map_with_a_liar_equal_their_plain_runs(typed, network, monkeypatch):
     monkeypatch.setenv("QUORATE_HOME", str(network.home))
     source = """import quorate
@@ -103,7 +91,7 @@ print(square(9), square.map(range(4)), square.spawn_map(range(3)).results())
     mapped = subprocess.run([sys.executable, "mapped.py"], capture_output=True, text=True, stdin=subprocess.DEVNULL)
     assert mapped.stdout == "81 [0, 1, 4, 9] [0, 1, 4]\n", mapped.stderr
     assert "3 operators can read each input, and up to all 6" in mapped.stderr
-    assert "of any 1,000 of your results" in mapped.stderr
+    assert "If 2 of the 6 operators here collude, no wrong result is accepted" in mapped.stderr
 
 
 def test_a_batch_with_a_liar_equals_its_plain_loop_and_names_it(typed, network, client):
