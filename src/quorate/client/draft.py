@@ -122,7 +122,7 @@ class ModelVote(NamedTuple):
 
     has_named_clock: bool
     more_memory_bytes: int
-    is_random: bool
+    is_random: bool = False
 
 
 class SlotWait(NamedTuple):
