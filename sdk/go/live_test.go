@@ -198,7 +198,7 @@ func TestAJobThatNamesNoProofIsCheckedOrStops(t *testing.T) {
 	}
 	slices.Sort(operators)
 	pair := reverse.Demands(values.Demands{Operators: operators[:2]})
-	_, err := c.run(pair)
+	_, err := c.run(pair.Timeouts(values.Timeouts{MatchMs: 2_000}))
 	refused(t, fault.CohortTooLarge)(nil, err)
 	equal(t, strings.Contains(err.Error(), "Replicas(2)"), true)
 	thin := reverse.Demands(values.Demands{Allow: []string{"thin-pool"}})

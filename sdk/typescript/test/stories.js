@@ -67,7 +67,8 @@ export async function usualCheck({ home, program }) {
   const [q, draft] = [await connect({ home }), job(bytes(program)).privateInput("kcehc")];
   const operators = (await q.quote(draft)).offers.map(({ operator }) => operator).sort();
   const among = (count) => draft.demands({ operators: operators.slice(0, count) });
-  await assert.rejects(runner(q)(among(2)), { name: "CohortTooLarge", message: /only 2 .*; fix: .*replicas\(2\)/ });
+  const hurried = (each) => runner(q)(each.timeouts({ match_ms: 2_000 }));
+  await assert.rejects(hurried(among(2)), { name: "CohortTooLarge", message: /only 2 .*; fix: .*replicas\(2\)/ });
   const found = [];
   for (const each of [draft, among(3), among(2).replicas(2), draft.demands({ allow: ["thin-pool"] })]) {
     const result = await runner(q)(each);
@@ -77,7 +78,7 @@ export async function usualCheck({ home, program }) {
   }
   assert.equal((await q.quote(draft.replicas(2))).budget_micro, 150_000_000n);
   const single = await q.quote(draft.rerun(10));
-  await assert.rejects(runner(q)(draft.budget(single.escrow_micro)), quorate.UnaffordableJob);
+  await assert.rejects(hurried(draft.budget(single.escrow_micro)), quorate.UnaffordableJob);
   return found;
 }
 
