@@ -62,6 +62,8 @@ class Checks:
         for state, check in sorted(opened, key=lambda pair: _find_lead_ms(pair[0])):
             user = state.value.core.requester
             known = self._get(user)
+            # A job saves new distrust only at its next review, which a crash may have prevented.
+            check = msgspec.structs.replace(check, distrusted=check.distrusted | known.distrusted)
             self._users[user] = msgspec.structs.replace(known, open={**known.open, state.job_id: check})
 
     def review(self, state: JobState, turn: Turn) -> None:
