@@ -96,13 +96,15 @@ def _is_expected(state: JobState, slot: Slot, event: Reviewed, now: Millis) -> b
         return False
     if slot.commit:
         return now < slot.committed_ms + OPEN_MS
-    # One claim does not show how long the job takes, because a lie takes no time.
-    if sum(other.opening is not None for other in state.current.slots) > 1:
+    half_wait_ms = state.terms.timeouts.until_start_ms // 2
+    if not (slot.started_ms or event.running.get(slot.member)):
+        wait_ms = min(TRANSFER_MS, half_wait_ms)
+    elif sum(other.opening is not None for other in state.current.slots) > 1:
         wait_ms = max(LATE_MS_MIN, LATE_FACTOR * _measure_longest_ms(state))
-    elif slot.started_ms or event.running.get(slot.member):
-        return True
+    elif slot.started_ms:
+        return True  # one claim does not show how long the job takes, because a lie takes no time
     else:
-        wait_ms = min(TRANSFER_MS, state.terms.timeouts.until_start_ms // 2)
+        wait_ms = half_wait_ms  # it seems busy, but could hold this job for as long as it runs others
     # If everybody is slow, asking ever more of them would only add to the load.
     passed = sum(other.asked_ms < slot.asked_ms and not other.away_ms for other in list_pending(state))
     return now < slot.assigned_ms + wait_ms * (1 + passed)
