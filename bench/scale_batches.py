@@ -17,7 +17,7 @@ from tests.world.market.busy_pool import Sweep, run_sweep
 JOBS = sized(200, 10)
 SEEDS = range(1, sized(5) + 1)
 METHOD = (
-    f"Simulated production nodes run a batch of {JOBS} sealed jobs of about an hour, with default options, on twelve "
+    f"Simulated production nodes run a batch of {JOBS} sealed jobs of about an hour, with plain votes, on twelve "
     "operators with 56 slots and speeds of 1 to 3. The ideal keeps every slot busy with only the three runs of each "
     "job that must agree. Another user submits a job of a minute every half hour, eight in all; the figure is the "
     "median time until their results. The engine is pretended. The figures do not depend on the machine."

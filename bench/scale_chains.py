@@ -15,11 +15,10 @@ from tests.world.market.chain_pool import LongWork, run_long_work
 
 WORK = LongWork(runs=sized(20, 2), hours=sized(24, 1), segment_minutes=30)
 METHOD = (
-    f"Simulated production nodes do {WORK.runs} sealed runs with default votes, on the twelve operators of "
+    f"Simulated production nodes do {WORK.runs} sealed runs with plain votes, on the twelve operators of "
     "`scale_batches`, which all go away without a word and return. A run takes "
     f"{WORK.hours} h on the middle machine. Each segment is an ordinary job with its own draw, and the batch's pacer "
-    "starts it. The pacer starts no job while fewer than eight operators are online, because the quoted odds would not "
-    "hold. The ideal ignores that rule, and keeps every slot that is online busy with only the three copies that must "
+    "starts it. The ideal keeps every slot that is online busy with only the three copies that must "
     "agree. The engine is pretended, the state has a few bytes, and there is one seed. A run without checkpoints may "
     "exceed a job's limit of 24 h, which the slower machines need. The figures do not depend on the machine."
 )

@@ -1,68 +1,48 @@
-"""What does `--proof confirm` cost in runs and in time, beside a vote on the same work with the same seed?
+"""What does the default check cost in runs and in time, beside a plain vote on the same work with the same seed?
 
-`tests/world/market/confirmed_pool.py` has the simulation, and runs the other strategies of colluders.
+`tests/world/check/checked_pool.py` has the simulation, and runs the strategies of colluders.
 """
 
 from __future__ import annotations
 
 import sys
-from statistics import mean
 
 from _measure import ROOT, Figure, report, require_equal, sized
 
 sys.path.insert(0, str(ROOT))
 
-from tests.world.market.busy_pool import Sweep, run_sweep
-from tests.world.market.chain_pool import run_long_work
-from tests.world.market.confirmed_pool import SEGMENT_MINUTES, Trial, run_trial
+from tests.world.check.checked_pool import Trial, run_trial
 
-from quorate.verify.confirmation.state import SEQUENCE_COPIES
-
-JOBS = sized(200, 6)
-SEGMENTS = sized(24, 2)
-SEEDS = range(1, sized(3) + 1)
-ATTACK = "rarely"
-RUNS_MAX, ATTACKED_RUNS_MAX = 2.2, 3.1
+BATCH_JOBS, SINGLE_JOBS = sized(100, 6), sized(20, 2)
+RUNS_MAX, DESKTOP_RUNS_MAX = 3.1, 4.2
 METHOD = (
-    f"Simulated production nodes run the batch of `scale_batches` ({JOBS} jobs) with two copies, and one chain of "
-    f"{SEGMENTS} segments of {SEGMENT_MINUTES} min with three. The peer is the default vote on the same work without "
-    f"liars, with the same absences of desktops. Figures are means of {len(SEEDS)} seeds. Under attack, three of the "
-    "twelve operators collude, and lie in a tenth of their first copies. The goals for the runs paid stand for "
-    f"{RUNS_MAX} and {ATTACKED_RUNS_MAX} runs. A desktop is away for up to two days at a time. A vote can do without "
-    "one member, but a drawn confirmer must be awaited, so the longest absence decides the time among desktops. The "
-    "engine is pretended. The figures do not depend on the machine."
+    f"Simulated production nodes run a batch of {BATCH_JOBS} jobs on the machines of `scale_batches`, and "
+    f"{SINGLE_JOBS} jobs one after another. Nobody lies. The peer is a plain vote of three in four on the same work, "
+    "with the same absences. A desktop goes away without a word, for up to two days. There is one seed. The "
+    f"goals for the runs paid stand for {RUNS_MAX} and {DESKTOP_RUNS_MAX} runs. The engine is pretended. The figures "
+    "do not depend on the machine."
 )
 
 
-def compare_batches(name: str, *, is_desktops: bool) -> list[Figure]:
-    trials = [Trial("none", JOBS, seed, is_desktops) for seed in SEEDS]
-    voted = [run_sweep(Sweep(trial.condition, JOBS, trial.seed, is_batch=True)) for trial in trials]
-    plain = [run_trial(trial) for trial in trials]
-    attacked = [run_trial(trial._replace(strategy=ATTACK)) for trial in trials]
-    require_equal({(found.finished, found.wrong) for found in (*voted, *plain)}, {(JOBS, 0)})
-    require_equal({(found.finished, found.wrong <= found.bound) for found in attacked}, {(JOBS, True)})
-    voted_runs = mean(found.runs_paid for found in voted)
-    figures = []
-    for label, batches, most in (("runs paid", plain, RUNS_MAX), ("under attack", attacked, ATTACKED_RUNS_MAX)):
-        runs = mean(found.runs_paid for found in batches)
-        figures.append(Figure(f"{name}: {label}", "runs", runs, "the vote", voted_runs, round(most / voted_runs, 2)))
-    hours, voted_hours = (mean(found.hours for found in side) for side in (plain, voted))
-    return [*figures, Figure(f"{name}: the batch", "h", hours, "the vote", voted_hours, 1.1 if is_desktops else 1)]
-
-
-def compare_chains(name: str, *, is_desktops: bool) -> Figure:
-    trials = [Trial("none", 1, seed, is_desktops, SEQUENCE_COPIES, SEGMENTS) for seed in SEEDS]
-    confirmed = [run_trial(trial) for trial in trials]
-    voted = [run_long_work(trial.chains) for trial in trials]
-    require_equal({(found.finished, found.wrong) for found in (*confirmed, *voted)}, {(1, 0)})
-    hours, voted_hours = (mean(found.hours for found in side) for side in (confirmed, voted))
-    return Figure(f"{name}: the chain", "h", hours, "the vote", voted_hours, at_most=2.2)
+def compare(name: str, trial: Trial, time_ratio_max: float, runs_max: float = 0) -> list[Figure]:
+    checked, voted = run_trial(trial), run_trial(trial._replace(is_vote=True))
+    require_equal((checked.finished, checked.wrong), (trial.jobs, 0))
+    runs_ratio_max = round(runs_max / voted.runs_paid, 2) if runs_max else None
+    return [
+        Figure(f"{name}: time", "h", checked.hours, "the vote", voted.hours, time_ratio_max),
+        Figure(f"{name}: runs paid", "runs", checked.runs_paid, "the vote", voted.runs_paid, runs_ratio_max),
+    ]
 
 
 def main() -> None:
-    figures = []
-    for name, is_desktops in (("Steady", False), ("Desktops", True)):
-        figures += [*compare_batches(name, is_desktops=is_desktops), compare_chains(name, is_desktops=is_desktops)]
+    batch, single = Trial(jobs=BATCH_JOBS), Trial(jobs=SINGLE_JOBS, is_batch=False)
+    figures = [
+        *compare("A batch, steady", batch, 0.9, RUNS_MAX),
+        *compare("A batch among desktops", batch._replace(is_desktops=True), 1.1, DESKTOP_RUNS_MAX),
+        *compare("One job, four operators", single._replace(operators=4), 1),
+        *compare("One job, twelve operators", single, 1.9),
+        *compare("One job, twelve desktops", single._replace(is_desktops=True), 3.1),
+    ]
     report(METHOD, figures)
 
 

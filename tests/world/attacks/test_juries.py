@@ -212,7 +212,8 @@ def test_a_jury_upholds_an_honest_call_whose_caller_is_gone_and_does_not_apply_i
 def test_a_job_that_fits_the_usual_budget_can_be_disputed_without_naming_one() -> None:
     async def story(world: World) -> None:
         (client,), large = world.customers, ResourceLimits(run_ms=4_000, fuel=10**13)
-        job = await world.submit(Job.builder().wasm(PROGRAM).limits(large).replication(2).public_input(b"abc").build())
+        voted = Job.builder().wasm(PROGRAM).limits(large).proof("quorum").replication(2)
+        job = await world.submit(voted.public_input(b"abc").build())
         await world.result(job)
         jury = await client.wait_settled(await client.dispute(job))
         assert jury.is_upheld

@@ -1,22 +1,19 @@
-"""No strategy earns more than honesty under the default vote, and the proof `confirm` removes those that do.
+"""No strategy earns more than honesty under a vote, and no false claim does under the check.
 
 `bench/tournament.py` and `bench/tournament_confirm.py` have the figures.
 """
 
 from __future__ import annotations
 
-from statistics import mean
-
 import pytest
 from tests.support.long_mode import FRESH, LARGE
 from tests.world.attacks.tournament import (
     CANCELLER,
     COLLUDER,
-    CONFIRM_CHEATS,
     CRASHER,
     DOUBLER,
+    FAKER,
     FLOODER,
-    FUEL_LIMIT,
     HONEST,
     IDLER,
     LIAR,
@@ -24,15 +21,16 @@ from tests.world.attacks.tournament import (
     PADDER,
     PRICES,
     STRATEGIES,
+    TIME_PADDER,
     TURNS,
-    play_confirmed,
+    play_checked,
     play_four,
     play_refuted_lie,
     play_sixteen,
 )
 from tests.world.simulation.genesis import BOND_MICRO
 
-from quorate.market.pricing import price_at_most
+from quorate.market.pricing import PADDING_FACTOR
 from quorate.verify.methods.spot import Spot
 
 pytestmark = pytest.mark.slow
@@ -68,20 +66,13 @@ def test_a_refuted_lie_costs_more_than_the_lies_that_spot_checks_miss_are_paid()
     assert play_refuted_lie(protocol=12) == (pay, BOND_MICRO)
 
 
-@pytest.mark.parametrize("strategy", [IDLER, DOUBLER, PADDER])
-def test_a_confirmed_batch_removes_those_that_take_too_much_after_a_few_jobs(strategy: str) -> None:
-    """An honest operator runs ten of these copies. A cheat runs one or two, and one in each dispute before its own."""
-    found = play_confirmed(strategy, 60)
-    assert (found.finished, found.wrong, found.removed) == (60, 0, [strategy] * CONFIRM_CHEATS)
-    assert mean(found.standings.earnings[strategy]) <= (1 + CONFIRM_CHEATS) * price_at_most(PRICES, FUEL_LIMIT)
+@pytest.mark.parametrize("strategy", [IDLER, FAKER, COLLUDER, DOUBLER, PADDER])
+def test_no_false_claim_earns_more_than_honesty_under_the_check(strategy: str) -> None:
+    found = play_checked(strategy, 66)
+    assert found.compare_profit(strategy) < 1
 
 
-def test_a_confirmed_batch_removes_only_colluders() -> None:
-    found = play_confirmed(COLLUDER, 100)
-    assert (found.finished, set(found.removed)) == (100, {COLLUDER})
-
-
-def test_a_confirmed_batch_hardly_ever_draws_a_dear_operator() -> None:
-    found = play_confirmed(NINE_TIMES, 60)
-    assert (found.finished, found.removed) == (60, [])
-    assert found.standings.compare_profit(NINE_TIMES) < 1
+def test_padded_processor_time_raises_the_mean_price_far_less_than_its_cap() -> None:
+    """Two of the three that agree must be colluders, which they are in about one job in six."""
+    fair, padded = (play_checked(kind, 66, is_timed=True).unit_prices[HONEST] for kind in (HONEST, TIME_PADDER))
+    assert fair < padded < fair * (1 + (PADDING_FACTOR - 1) / 3)

@@ -19,12 +19,10 @@ from dataclasses import dataclass, field
 from math import sqrt
 from random import Random
 from statistics import mean, stdev
-from typing import NamedTuple
 from unittest.mock import patch
 
 from msgspec.structs import replace
 from tests.world.attacks import liars
-from tests.world.market.confirmed_feeder import Feeder
 from tests.world.simulation.crowd import play_crowd
 from tests.world.simulation.earlier_release import earlier_release
 from tests.world.simulation.guests import PROGRAM, Guests, output
@@ -33,7 +31,7 @@ from tests.world.simulation.world import CLOCKS_MS, Story, World
 
 from quorate import Job, ResourceLimits
 from quorate.client.draft import Draft
-from quorate.client.drafting.defaults import QUORUM, TRUST
+from quorate.client.drafting.defaults import CONFIRM, QUORUM, TRUST
 from quorate.errors import JobError
 from quorate.execute.engine import Execution, Glimpse, Task
 from quorate.home.config import BASE_MICRO, MEGA_FUEL_MICRO
@@ -48,7 +46,6 @@ from quorate.model.runs.trap import RunStatus
 from quorate.model.units import KIB
 from quorate.node.deployment.new_network import STAKE_MICRO
 from quorate.node.loop.loop_turn import Turn
-from quorate.verify.confirmation.state import BATCH_COPIES
 
 HONEST = "honest"
 TWICE = "asks twice the median"
@@ -60,8 +57,12 @@ STRATEGIES = (TWICE, NINE_TIMES, IDLER, LIAR, FLOODER)
 COLLUDER = "shares a lie on one job in ten"
 DOUBLER = "bills twice its fuel"
 PADDER = "bills the whole fuel limit"
-CONFIRM_STRATEGIES = (TWICE, NINE_TIMES, IDLER, COLLUDER, DOUBLER, PADDER)
-CONFIRM_OPERATORS, CONFIRM_CHEATS = 12, 3
+FAKER = "reports a crash without a run"
+CHECK_STRATEGIES = (IDLER, FAKER, LIAR, COLLUDER, DOUBLER, PADDER, TWICE)
+TIME_PADDER = "bills the whole time limit"
+TIME_CUTTER = "bills no processor time"
+TIME_STRATEGIES = (TIME_PADDER, TIME_CUTTER)
+"""These are played in jobs that are paid by processor time, which is not voted on."""
 PRICE_FACTORS = {TWICE: 2, NINE_TIMES: 9}
 CRASHER = "crashes at the end"
 CANCELLER = "cancels just before the end"
@@ -95,17 +96,17 @@ class Flooder(liars.Hasty, liars.Hoarder):
             super()._send(key, effect, turn)
 
 
-KINDS = dict.fromkeys(STRATEGIES + CONFIRM_STRATEGIES, liars.Liar) | {FLOODER: Flooder}
+KINDS = dict.fromkeys(STRATEGIES + CHECK_STRATEGIES + TIME_STRATEGIES, liars.Liar) | {FLOODER: Flooder}
 
 
 @dataclass
 class Work:
     """The fuel that guests have really used: that of each provider, and that of all members of each job.
 
-    Everybody runs the first `honest_jobs` honestly.
+    If the work `is_timed`, it is billed by processor time.
     """
 
-    honest_jobs: int = 0
+    is_timed: bool = False
     by_provider: Counter[str] = field(default_factory=Counter)
     by_job: Counter[int] = field(default_factory=Counter)
 
@@ -124,32 +125,34 @@ class WorkingGuests(Guests):
         if task_id not in self._began:
             return None
         run_ms = self._measure_run_ms(task_id)
-        is_idle = self._choose_strategy(self._began[task_id][1]) == IDLER
+        is_idle = self._strategy == IDLER
         return Glimpse(run_ms, fuel=FUEL_LIMIT if is_idle else run_ms * FUEL_PER_CPU_MS)
-
-    def _choose_strategy(self, given: bytes) -> str:
-        return self._strategy if _read_number(given) >= self._work.honest_jobs else HONEST
 
     def _measure_run_ms(self, task_id: bytes) -> int:
         return round(1000 * (asyncio.get_running_loop().time() - self._began[task_id][0]))
 
     def _takes_ms(self, task: Task) -> int:
-        return task.limits.run_ms + 1 if self._choose_strategy(task.stdin) == IDLER else WORK_MS
+        return task.limits.run_ms + 1 if self._strategy == IDLER else WORK_MS
 
     async def _in_slot(self, task: Task, stopped: asyncio.Event) -> Execution:
         self._runs += 1
-        number, strategy = _read_number(task.stdin), self._choose_strategy(task.stdin)
+        number, strategy = _read_number(task.stdin), self._strategy
         is_lie = (strategy == LIAR and self._runs % 10 == 0) or (strategy == COLLUDER and number % 10 == 0)
         ended = await super()._in_slot(task, stopped)
         if strategy == IDLER:
             return ended
         fuel = self._measure_run_ms(task.id) * FUEL_PER_CPU_MS
+        if strategy == FAKER:
+            return replace(self.ended(RunStatus.UNREACHABLE), fuel_used=fuel)
         if is_lie:  # It waits as long as the work would take, and claims the same fuel.
             return replace(ended, output=b"wrong" if strategy == COLLUDER else self.name.encode(), fuel_used=fuel)
         self._work.by_provider[self.name] += fuel
         self._work.by_job[number] += fuel
         if ended.status == RunStatus.DIVISION_BY_ZERO and not self._bills_crashes_by_use:
             fuel = task.limits.fuel
+        if self._work.is_timed:
+            cpu_ms = {TIME_PADDER: RUN_LIMIT_MS, TIME_CUTTER: 0}.get(strategy, ended.cpu_ms)
+            return replace(ended, counts_fuel=False, cpu_ms=cpu_ms, fuel_used=cpu_ms * FUEL_PER_CPU_MS)
         return replace(ended, fuel_used={DOUBLER: 2 * fuel, PADDER: task.limits.fuel}.get(strategy, fuel))
 
 
@@ -188,49 +191,13 @@ def play_sixteen(jobs: int, proof: Proof = QUORUM, *, seed: int = 1, protocol: i
 
 
 def play_four(strategy: str, jobs: int, *, seed: int = 1, protocol: int = NEWEST) -> Standings:
-    """Play one operator against three honest ones. The default vote takes all four, and leaves nobody for a jury."""
+    """Play one operator against three honest ones. The vote takes all four, and leaves nobody for a jury."""
     return _play_jobs({strategy: 1}, 4, jobs, QUORUM, seed, protocol)
 
 
-class ConfirmedBatch(NamedTuple):
-    """`paid_micro` is what the requester has spent, and `removed` has the strategy of each operator that had to go."""
-
-    standings: Standings
-    paid_micro: int
-    finished: int
-    wrong: int
-    removed: list[str]
-
-
-def play_confirmed(
-    strategy: str, runs: int, *, honest_runs: int = 0, seed: int = 1, protocol: int = NEWEST
-) -> ConfirmedBatch:
-    """Play three operators against nine honest ones in one batch with the proof `confirm`.
-
-    Each strategy has its own batch, because a batch stops once it has lost a third of its operators. The cheats first
-    earn trust in `honest_runs`, so that they hold as many jobs as possible when they begin.
-    """
-    work = Work(honest_runs)
-    before: dict[str, int] = {}
-    drafts = [_build_draft(HONEST, number, TRUST) for number in range(runs)]
-    feeder = Feeder(lambda run, _: drafts[run], runs, BATCH_COPIES)
-
-    async def story(world: World) -> None:
-        before.update({name: _read_wealth(world, name) for name in (*world.town.providers, *world.town.customers)})
-        await feeder.prepare(world.customers[0])
-        await feeder.feed(world.town.dice("kills"))
-
-    members = {} if strategy == HONEST else {strategy: CONFIRM_CHEATS}
-    world = _play_world(story, members, CONFIRM_OPERATORS, work, seed, protocol)
-    requester, standing = world.town.customers[0], feeder.state.standing
-    ways = {f"operator-{number}": world.town.ways.get(name, HONEST) for number, name in enumerate(world.town.providers)}
-    return ConfirmedBatch(
-        standings=Standings(*_count_gains(world, before, work), unit_prices={}, forced_jobs=0),
-        paid_micro=before[requester] - _read_wealth(world, requester),
-        finished=len(feeder.outputs),
-        wrong=sum(result != output(drafts[run].input) for run, result in feeder.outputs.items()),
-        removed=[ways[name] for name in (*standing.outvoted, *standing.dropped)],
-    )
+def play_checked(strategy: str, jobs: int, *, seed: int = 1, is_timed: bool = False) -> Standings:
+    """Play three operators that share a strategy against nine honest ones, in jobs with the default check."""
+    return _play_jobs({} if strategy == HONEST else {strategy: 3}, 12, jobs, CONFIRM, seed, NEWEST, is_timed)
 
 
 def play_refuted_lie(*, seed: int = 1, protocol: int = NEWEST) -> tuple[int, int]:
@@ -254,9 +221,15 @@ def play_refuted_lie(*, seed: int = 1, protocol: int = NEWEST) -> tuple[int, int
 
 
 def _play_jobs(
-    members: Mapping[str, int], operators: int, jobs: int, proof: Proof, seed: int, protocol: int
+    members: Mapping[str, int],
+    operators: int,
+    jobs: int,
+    proof: Proof,
+    seed: int,
+    protocol: int,
+    is_timed: bool = False,
 ) -> Standings:
-    work = Work()
+    work = Work(is_timed)
     before: dict[str, int] = {}
     # The jobs fill half of all slots.
     pause_s = proof.replicas * WORK_MS / 1000 / (2 * operators)

@@ -9,11 +9,8 @@ from queue import SimpleQueue
 from threading import Thread
 from types import SimpleNamespace
 
-from quorate.client.batches.operator_pool import OperatorPool
-from quorate.client.batches.terms import read_vote_terms
 from quorate.client.blocking import Quorate
 from quorate.client.blocking_methods import Blocking
-from quorate.client.drafting.defaults import Fitted
 from quorate.client.functions.map_progress import MapProgress
 from quorate.client.functions.pacer import Pacer
 from quorate.client.functions.part_window import Part, PartWindow, StartedPart
@@ -56,9 +53,7 @@ class DraftBatch(PartWindow):
     """A batch of ready drafts. `places` has the index of each job's draft, and `outputs` the result of each draft."""
 
     def __init__(self, drafts, quote):
-        terms = read_vote_terms(Fitted(drafts[0], quote))
-        pool = OperatorPool(terms["operators"], terms["operators_min"])
-        pacer = Pacer(pool, terms["proof"].replicas, drafts[0].limits.run_ms)
+        pacer = Pacer(drafts[0].proof, drafts[0].limits.run_ms, [offer.operator for offer in quote.offers])
         parts = [Part([place]) for place in range(len(drafts))]
         super().__init__(parts, MapProgress("batch", len(drafts), has_parts=True), pacer)
         self.places, self.outputs = {}, {}
@@ -68,8 +63,8 @@ class DraftBatch(PartWindow):
     def _start(self, compute):
         part = self._waiting[0]
         draft = self._drafts[part.places[0]]
-        self.pacer.pool.observe_quote(compute.quote(draft))
-        job = compute.submit(self.pacer.pool.leave_out_holders(draft))
+        self.pacer.observe_quote(compute.quote(draft))
+        job = compute.submit(draft)
         self.places[job] = part.places[0]
         return StartedPart(part, draft, job)
 

@@ -3,8 +3,8 @@
     python -m tests.world.market.busy_pool colluders steady --jobs 60 --seed 2
 
 One virtual second stands for one minute, and all figures are in that scale. The jobs and their transfer timeouts are
-scaled, and so are the two limits of minutes in `slot_waits.py` that are meant to be short beside a job. The timeouts
-for peers are not: a member may be silent for five "minutes", and has ten to reveal its vote.
+scaled, and so are the limits in `scaled_limits`, which matter by their length beside a job. The timeouts for peers are
+not: a member may be silent for five "minutes", and has ten to reveal its vote.
 """
 
 from __future__ import annotations
@@ -31,13 +31,15 @@ from tests.world.simulation.town import Cast
 from tests.world.simulation.world import World, play
 
 from quorate import Job
-from quorate.client.batches import operator_pool
 from quorate.client.draft import Draft, ResourceLimits
 from quorate.crypto.wrapping import WRAP_OVERHEAD, SealKey
 from quorate.execute.engine import Execution, Task
 from quorate.jobs.member import lease
-from quorate.jobs.requester import absences, rounds, timeouts
+from quorate.jobs.requester import absences, check_pace, checks, rounds, timeouts
 from quorate.jobs.requester.state import JobState
+from quorate.market import matching
+from quorate.market.slot_waits import SLOT_WAIT_MS
+from quorate.model.demands import Timeouts
 from quorate.model.offer import Offer
 from quorate.node import node as node_module
 from quorate.node.roles.provider import job_heartbeats, runs
@@ -80,7 +82,8 @@ CONDITIONS = {
 
 
 class Sweep(NamedTuple):
-    """One requester submits `jobs` sealed jobs, at once or as a batch. `transfer_minutes` sets their timeout."""
+    """One requester submits `jobs` sealed jobs, at once or as a batch. `transfer_minutes` sets their timeout.
+    They are plain votes unless `is_check`."""
 
     condition: str
     jobs: int = 200
@@ -89,6 +92,7 @@ class Sweep(NamedTuple):
     threshold: int = 3
     transfer_minutes: int = 0
     is_batch: bool = False
+    is_check: bool = False
 
 
 class Figures(NamedTuple):
@@ -164,7 +168,10 @@ def draft(given: bytes, sweep: Sweep, hours: int = 4) -> Draft:
     """Return a sealed job that may run for so many hours."""
     job = Job.builder().wasm(PROGRAM).private_input(given).with_ownership_proof().budget(10**8)
     job = job.limits(ResourceLimits(fuel=10**12, run_ms=hours * HOUR_S * 1000))
-    job = job.proof("quorum", threshold=sweep.threshold).replication(sweep.replicas)
+    if sweep.is_check:
+        job = job.proof("confirm")
+    else:
+        job = job.proof("quorum", threshold=sweep.threshold).replication(sweep.replicas)
     if sweep.transfer_minutes:
         return job.timeouts(transfer_ms=sweep.transfer_minutes * 1000).build()
     usual = job.build()  # the product's own defaults, which are scaled below
@@ -322,9 +329,19 @@ def scaled_limits() -> Iterator[None]:
         (absences, "TRANSFER_MS"),
         (lease, "QUICK_START_MS"),
         (timeouts, "TRANSFER_MS"),
-        (operator_pool, "HOLD_MS"),
+        (check_pace, "TRANSFER_MS"),
+        (check_pace, "LATE_MS_MIN"),
+        (lease, "REPORT_AFTER_MS"),
+        (matching, "SLEEP_MS_MAX"),
+        (matching, "TERM_MARGIN_MS"),
     )
+
+    def waits_for_sleepers(signed: Timeouts) -> bool:
+        return signed.until_start_ms >= SLOT_WAIT_MS * HOUR_S // 3600
+
     with ExitStack() as patches:
+        for module in (matching, timeouts):
+            patches.enter_context(patch.object(module, "waits_for_sleepers", waits_for_sleepers))
         for module, name in limits:
             patches.enter_context(patch.object(module, name, getattr(module, name) * HOUR_S // 3600))
         yield
@@ -347,6 +364,8 @@ def less_cpu_time() -> Iterator[None]:
         (sealed, "check_input", cache(sealed.check_input)),
         (runs, "QUEUED_LOOK_S", 1),
         (rounds, "SKIPPED_RESENDS", 59),
+        (checks, "SKIPPED_RESENDS", 23),
+        (checks, "PROBE_MS", 5_000),
         (job_heartbeats, "MUTE_AFTER_MS", 0),
         (job_heartbeats, "MUTE_BEATS", 20),
         (node_module, "PEER_POLL_MS", 1_000),

@@ -149,8 +149,8 @@ def test_a_jury_waits_for_busy_jurors_although_a_quick_liar_has_completed_its_co
 
     async def story(world: World):
         client = world.customers[0]
-        bought = job_of().replication(2).operators("operator-0", "operator-1").timeouts(transfer_ms=5_000)
-        job = await world.submit(bought.build())
+        bought = job_of().proof("quorum").replication(2).operators("operator-0", "operator-1")
+        job = await world.submit(bought.timeouts(transfer_ms=5_000).build())
         assert await world.result(job) != b"cba"
         await client.wait_settled(job)
         fill_slots(world, ["p06"])
