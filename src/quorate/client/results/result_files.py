@@ -66,12 +66,13 @@ def save_files(
     is_expected: Callable[[str], bool] = lambda path: False,
     *,
     rules: OwnRules = _FOR_STRANGERS,
+    before: Callable[[list[SavedFile]], None] = lambda planned: None,
 ) -> list[SavedFile]:
     """Write each file atomically, by default readable only by the user. Raises a UserError.
 
     In `out`, a file replaces an older one if `right` allows it. Without `out`, files go to the current directory, and
     only replace those that the `rules` accept. A path above the working directory is used only if `is_expected`
-    accepts it; otherwise the file goes into `outside/`.
+    accepts it; otherwise the file goes into `outside/`. `before` is called with the plan before anything is written.
     """
     files = files.contents if isinstance(files, ResultFiles) else files
     require_paths(sorted(path for path in files if not isinstance(files[path], Deleted)), "result")
@@ -92,6 +93,7 @@ def save_files(
         contents = {place: one for place, one in unwritten.items() if isinstance(one, bytes | LargeContent)}
         downloaded_bytes = sum(measure_partial(content, place) for place, content in contents.items())
         _require_space([*contents.values()], out or Path(), downloaded_bytes)
+        before(saved)
         backups = plan_backups(planner.users_files | planner.own_files, needed=planner.doubted_files)
         for place, content in contents.items():
             is_kept = rules.keeps_modes and place in planner.users_files and not is_link(place)
