@@ -6457,22 +6457,17 @@ type RewindOrder struct {
 
 // The odds of a wrong result or a stall, in parts per 10^9, if the highest-weighted `colluders` collude.
 type Risk struct {
-	Operators           int64    `json:"operators"`
-	Colluders           int64    `json:"colluders"`
-	ColludersPerMille   int64    `json:"colluders_per_mille"`
-	WrongPpb            int64    `json:"wrong_ppb"`
-	StallPpb            int64    `json:"stall_ppb"`
-	Sentence            string   `json:"sentence"`
-	ByPrice             bool     `json:"by_price"`
-	UnderLoad           string   `json:"under_load"`
-	WorstWrongPpb       *int64   `json:"worst_wrong_ppb"`
-	ThinOperators       int64    `json:"thin_operators"`
-	ThinWrongPpb        *int64   `json:"thin_wrong_ppb"`
-	BatchWrongPpb       *int64   `json:"batch_wrong_ppb"`
-	ThinBatchWrongPpb   *int64   `json:"thin_batch_wrong_ppb"`
-	MeanWrongPpb        *int64   `json:"mean_wrong_ppb"`
-	Asleep              []string `json:"asleep"`
-	IsThreeOfThreeSafer bool     `json:"is_three_of_three_safer"`
+	Operators         int64    `json:"operators"`
+	Colluders         int64    `json:"colluders"`
+	ColludersPerMille int64    `json:"colluders_per_mille"`
+	WrongPpb          int64    `json:"wrong_ppb"`
+	StallPpb          int64    `json:"stall_ppb"`
+	Sentence          string   `json:"sentence"`
+	ByPrice           bool     `json:"by_price"`
+	UnderLoad         string   `json:"under_load"`
+	WorstWrongPpb     *int64   `json:"worst_wrong_ppb"`
+	MeanWrongPpb      *int64   `json:"mean_wrong_ppb"`
+	Asleep            []string `json:"asleep"`
 }
 
 // What `account`, a machine of `operator`, did according to the event at log position `place`. `job` may be empty.

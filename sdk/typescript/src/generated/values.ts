@@ -7279,13 +7279,8 @@ export interface Risk {
   readonly by_price: boolean;
   readonly under_load: string;
   readonly worst_wrong_ppb: number | null;
-  readonly thin_operators: number;
-  readonly thin_wrong_ppb: number | null;
-  readonly batch_wrong_ppb: number | null;
-  readonly thin_batch_wrong_ppb: number | null;
   readonly mean_wrong_ppb: bigint | null;
   readonly asleep: ReadonlyArray<string>;
-  readonly is_three_of_three_safer: boolean;
 }
 
 /**
@@ -8318,10 +8313,9 @@ export interface Verbs {
    */
   case: { takes: { job: string }; gives: CaseNews };
   /**
-   * Reports the outcome of a spot check. A wrong result marks the operator's unchecked results as doubtful. With
-   * `outvoted_by`, it reports a copy that has lost a dispute instead, which counts like a dissent in a vote.
+   * Reports the outcome of a spot check. A wrong result marks the operator's unchecked results as doubtful.
    */
-  spot_checked: { takes: { job: string; right?: boolean; outvoted_by?: string; refuted_by?: string }; gives: void };
+  spot_checked: { takes: { job: string; right?: boolean; refuted_by?: string }; gives: void };
   /**
    * Streams the state of a job at each change, until the job is settled.
    */
