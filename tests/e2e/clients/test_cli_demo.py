@@ -69,7 +69,7 @@ def test_the_demo_shows_the_whole_path(folder: Path) -> None:
         "4 providers, a ledger for payments, your node",
         "sealed   sales.py, sales.csv",
         NORTH,
-        " of 4 agree",
+        "3 of 3 agree",
         "valid: ",
         "15 checks passed; they need only the file and the network id",
         "none was found",
@@ -104,7 +104,7 @@ def test_the_demo_for_programs_is_one_document(folder: Path) -> None:
     assert NORTH in told["output"]
     assert told["receipt"]["outcome"] == told["bundle"]["outcome"] == "valid"
     assert [party["found"] for party in told["parties"]] == [0] * 7
-    assert sum(party["was_given_key"] for party in told["parties"]) == 4
+    assert sum(party["was_given_key"] for party in told["parties"]) == 3
     assert all(party["searched"] for party in told["parties"])
 
 
@@ -115,7 +115,7 @@ def test_the_market_demo_plays_every_scene_and_the_money_adds_up(folder: Path) -
     told = json.loads(done.stdout)
     here, away = (typed for typed in told["commands"] if typed["command"].endswith("1e8"))
     assert "here, free" in here["output"]
-    assert " of 4 agree" in away["output"]
+    assert "3 of 3 agree" in away["output"]
     assert all("market\n" in typed["output"] for typed in (here, away))
     assert told["channel_paid_micro"] == 110 * told["jobs_without_ledger"] > 110
     assert "a jury of 3 refuted your result" in told["commands"][-1]["output"]

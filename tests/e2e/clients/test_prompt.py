@@ -113,7 +113,7 @@ def test_the_list_has_age_name_and_reason_and_only_the_client_has_the_name(run: 
         (("--memory-mib", "100000000"), "memory-mib: 100000000 MiB; limit: "),
         (
             ("--memory-mib", "10000000"),
-            "memory-mib: 4 replicas need 4 independent operators, but only 0 can run this job",
+            "memory-mib: 3 replicas need 3 independent operators, but only 0 can run this job",
         ),
         (("--budget", "1"), "budget: the job may cost up to "),
         (("--out", "sales.csv"), "out: sales.csv is not a directory"),
@@ -169,10 +169,11 @@ def test_a_script_gives_what_python_gives_between_two_lines_of_ours(run: Cli) ->
     table = Path("by_region.csv").read_bytes()
     assert (done.code, done.out) == (0, subprocess.check_output([sys.executable, "sales.py"], text=True))
     assert table == Path("by_region.csv").read_bytes()
-    sealed, end = done.err.splitlines()
-    assert re.fullmatch(r"sealed   sales.py, sales.csv \(.*\); only the 4 providers that run it can read them", sealed)
+    sealed, further, end = done.err.splitlines()
+    assert further.strip() == "up to all 4 in a dispute, or if some are away; --operators limits them"
+    assert re.fullmatch(r"sealed   sales.py, sales.csv \(.*\); only the 3 operators that run it can read them", sealed)
     assert re.fullmatch(
-        r"done     in .*s; [34] of 4 agree.*; (0\.\d+ credits|not paid yet); new file by_region.csv", end
+        r"done     in .*s; 3 of [34] agree.*; (0\.\d+ credits|not paid yet); new file by_region.csv", end
     )
 
 

@@ -1,4 +1,4 @@
-"""Scripts through `quorate api`, on a network that is too small for a vote."""
+"""Scripts through `quorate api`, on a network that is too small for the default check."""
 
 import json
 from collections.abc import AsyncIterator, Iterator
@@ -44,7 +44,20 @@ async def http(network: Network) -> AsyncIterator[httpx2.AsyncClient]:
 
 def form(source: bytes, *files: tuple[str, bytes], **fields: Any) -> dict[str, Any]:
     uploads = [("program", ("main.py", source)), *(("file", file) for file in files)]
-    return {"files": uploads, "data": {"runtime": "python-small", **fields}}
+    return {"files": uploads, "data": {"runtime": "python-small", "proof": "trust", **fields}}
+
+
+async def test_too_few_operators_stop_a_run_and_the_fix_works(http: httpx2.AsyncClient) -> None:
+    sent = form(b"print(7)")
+    del sent["data"]["proof"]
+    refused = (await http.post(RUNS, **sent)).json()
+    assert refused["title"] == "CohortTooLarge"
+    assert all(fix in refused["fix"] for fix in ("-F replication=2", "-F proof=trust"))
+    sent["data"] |= {"replication": "2", "operators": "operator-1,operator-2", "allow": "thin-pool"}
+    started = (await http.post(RUNS, **sent)).json()
+    result = (await http.get(started["url"])).json()
+    assert (started["proof"], started["replicas"]) == ("confirm", 2)
+    assert (result["output"], result["voted"], result["vote"]) == ("7\n", True, "2 of 2 agree")
 
 
 async def test_a_script_runs_once_with_its_files_and_says_that_it_had_no_vote(
@@ -56,7 +69,7 @@ async def test_a_script_runs_once_with_its_files_and_says_that_it_had_no_vote(
     sent = form(RIVERS, *files, arguments="-n 'a b'", env="UNIT=a=b", input="Elbe")
     started, again = [(await http.post(RUNS, **sent, headers={"Idempotency-Key": "k"})).json() for _ in range(2)]
     assert started["job"] == again["job"]
-    assert all(words in str(started["warnings"]) for words in ("gets no vote", "requirements.txt chooses no"))
+    assert "requirements.txt chooses no" in str(started["warnings"])
     rejected = (await http.get(started["url"])).json()
     assert (rejected["ok"], rejected["output"], rejected["files"]) == (False, None, [])
     assert all(words in rejected["error"] for words in ("looked for extra.ini,", "?skip-missing=yes"))

@@ -129,12 +129,10 @@ def crawling(network: Network) -> Iterator[None]:
 def test_a_run_outlives_its_node_and_one_provider(network: Network, client: Quorate, tmp_path: Path) -> None:
     turns = turns_for(LONG, network, client, tmp_path) if LONG > 1 else TURNS
     assert quorate(network.home, *talker(tmp_path, b"", 1), "--threshold", "4", "--replication", "4").returncode == 0
-    before = len(client.list())
+    before, long_vote = len(client.list()), ("--proof", "quorum", "--hours", "24", "--fuel", str(10**15))
     with contextlib.ExitStack() as commands:
         with crawling(network):
-            run = commands.enter_context(
-                started(network, *talker(tmp_path, b"begun\n", turns), "--hours", "24", "--fuel", str(10**15))
-            )
+            run = commands.enter_context(started(network, *talker(tmp_path, b"begun\n", turns), *long_vote))
             job = until(lambda: len(jobs := client.list()) > before and jobs[0].job, 60, 0.1)
             logs = commands.enter_context(started(network, "logs", "-f", job))
             assert logs.stdout is not None

@@ -40,6 +40,7 @@ pytestmark = pytest.mark.slow
 
 PROVIDER = "provider-1"
 RUN = ("topics.onnx", "--input", "row.npy")
+SPOT = ("--proof", "spot")
 
 
 @pytest.fixture(scope="module")
@@ -84,16 +85,18 @@ def test_a_model_runs_sealed_is_checked_and_finds_its_worker_again(network: Netw
         assert sorted(opened) == ["/dev/null", "/dev/null", "socket"]
 
 
-@pytest.mark.parametrize("method", ["quorum", "rerun"])
+@pytest.mark.parametrize("method", ["confirm", "quorum", "rerun"])
 def test_without_the_runtime_native_votes_are_refused_by_name(client: Quorate, method: str) -> None:
-    builder = Job.builder().model(CLASSIFIER, ROW).proof(method).replication(3 if method == "quorum" else 1)
+    builder = Job.builder().model(CLASSIFIER, ROW)
+    if method != "confirm":  # the default
+        builder.proof(method).replication(3 if method == "quorum" else 1)
     for door in (client.quote, client.submit):
         with pytest.raises(
             ContradictoryOptions,
             match=f"^proof: the proof method {method} compares the results of providers, but a model",
         ):
             door(builder.build())
-    dial = {row.name: row.state for row in client.quote(Job.builder().model(CLASSIFIER, ROW).build()).proof}
+    dial = {row.name: row.state for row in client.quote(Job.builder().model(CLASSIFIER, ROW, one_in=20).build()).proof}
     assert (dial["spot"], dial[method]) == ("chosen", "not for this job")
 
 
@@ -111,7 +114,7 @@ def test_submit_result_quote_and_here(network: Network, client: Quorate) -> None
         found = json.loads(quorate(network.home, *command, "--json").stdout)["outputs"]["topic"]
         assert found["labels"] == ["sport"]
         assert np.allclose(found["values"], ROW @ WEIGHTS)
-    assert "model is sealed" in " ".join(quorate(network.home, "quote", *RUN, "--details").stdout.split())
+    assert "model is sealed" in " ".join(quorate(network.home, "quote", *RUN, *SPOT, "--details").stdout.split())
     np.save("row.npy", ROW[0])
     is_refused(quorate(network.home, "run", *RUN), "WrongTensor", "float32 [rows, 8]")
 
@@ -120,9 +123,13 @@ def test_several_inputs_and_a_model_that_fails(network: Network, client: Quorate
     Path("two.onnx").write_bytes(made.SUM_AND_PRODUCT)
     np.savez("good.npz", b=[3, 4], a=[1, 2])
     np.savez("bad.npz", b=[3, 4, 5], a=[1, 2])
-    assert quorate(network.home, "run", "two.onnx", "--input", "good.npz").stdout == "sum: 4 6\n../product: 3 8\n"
-    is_refused(quorate(network.home, "run", "two.onnx", "--input", "bad.npz"), "JobFailed", "cannot use its input")
-    greedy = client.run(Job.builder().model(made.ZEROS, [2**28]).build())
+    assert (
+        quorate(network.home, "run", "two.onnx", "--input", "good.npz", *SPOT).stdout == "sum: 4 6\n../product: 3 8\n"
+    )
+    is_refused(
+        quorate(network.home, "run", "two.onnx", "--input", "bad.npz", *SPOT), "JobFailed", "cannot use its input"
+    )
+    greedy = client.run(Job.builder().model(made.ZEROS, [2**28]).proof("spot").build())
     with pytest.raises(JobFailed, match="memory limit"):
         greedy.value()
 
@@ -149,10 +156,10 @@ def test_on_the_dashboard(network: Network, client: Quorate) -> None:
         ("input", ("letter.txt", "what a goal")),
     ]
     with dashboard(network.home) as pages:
-        quoted = pages.http.post("/submit/quote", data={"privacy": "sealed"}, files=chosen).text
+        quoted = pages.http.post("/submit/quote", data={"proof": "spot"}, files=chosen).text
         assert "model is sealed: only those who can read the input" in words(quoted)
         agreed = dict(re.findall(r'name="(agreed|key)" value="(\w+)"', quoted))
-        pages.http.post("/submit", data={"privacy": "sealed", **agreed}, files=chosen)
+        pages.http.post("/submit", data={"proof": "spot", **agreed}, files=chosen)
         job = client.wait(client.list()[0].job).job
         assert re.search(r"topic: sport .*topic\.npy .*[cC]hecked", pages.read(f"/jobs/{job}", "result"))
         saved = pages.http.get(f"/jobs/{job}/result", params={"file": "topic.npy"}).content
@@ -183,7 +190,7 @@ def test_in_the_simulated_enclave_prompt_and_answer_are_sealed_end_to_end(networ
     verified = quorate(network.home, "verify", "receipt.json")
     assert (verified.returncode, verified.stdout.split(".")[0]) == (10, "SIMULATED PARTS: sim-enclave")
     is_refused(quorate(network.home, "run", *RUN, "--privacy", "enclave"), "NoAttestedMachine")
-    assert found_after() == [True, True]
+    assert found_after(*SPOT) == [True, True]
 
 
 @pytest.fixture
@@ -193,7 +200,7 @@ def liar(network: Network) -> Iterator[None]:
     network.respawn(PROVIDER, (rogue_provider.__file__,))
     until((way.parent / rogue_provider.TAKEN).exists, 60)
     network.await_standing()
-    network.client().run(Job.builder().model(CLASSIFIER, ROW).build())  # its self-test is over
+    network.client().run(Job.builder().model(CLASSIFIER, ROW, one_in=0).build())  # its self-test is over
     way.write_text("other_numbers")
     yield
     way.unlink()

@@ -37,8 +37,9 @@ def builder(*, private: bool):  # type: ignore[no-untyped-def]
 
 
 DRAFTS: dict[str, Draft] = {
-    "private quorum of 3": builder(private=True).replication(3).build(),
-    "public quorum of 3": builder(private=False).replication(3).build(),
+    "private check": builder(private=True).build(),
+    "private quorum of 3": builder(private=True).replication(3).proof("quorum").build(),
+    "public quorum of 3": builder(private=False).replication(3).proof("quorum").build(),
     "private re-run, re-executed": builder(private=True).proof("rerun", one_in=1).build(),
     "public re-run": builder(private=False).proof("rerun", one_in=1_000_000).build(),
     "private trust": builder(private=True).proof("trust").build(),

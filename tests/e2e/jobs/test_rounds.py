@@ -30,7 +30,7 @@ DATA, RIGHT = b"stressed", b"desserts"
 
 
 def private(replicas: int = 3) -> Builder:
-    return Job.builder().wasm(guests.REVERSE).private_input(DATA).with_ownership_proof().replication(replicas)
+    return guests.voted(Job.builder().wasm(guests.REVERSE).private_input(DATA).with_ownership_proof(), replicas)
 
 
 def trust(**proof: int) -> Builder:
@@ -205,7 +205,7 @@ def test_an_unassigned_voter_counts_for_nothing(
     client.wait(client.submit(private(7).build()), 30)
     set_ways("unassigned_voter")
     voted = network.home / ROGUE / rogue_provider.VOTED
-    slow = guests.spin(600_000_000).replication(3).build()
+    slow = guests.voted(guests.spin(600_000_000)).build()
     for _ in range(DRAWS_MAX):
         view = ended(client, slow)
         votes = voted.read_text().split() if voted.exists() else []

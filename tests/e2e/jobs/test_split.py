@@ -94,7 +94,7 @@ def test_the_split_equals_the_whole_and_no_provider_has_its_ends(network: Networ
     assert not found_in(wire_and_files(network), **secrets, **theirs), "the middle is sealed too"
     if os.geteuid() == 0:  # only root can read a jailed worker
         assert found_in(memories(network), **secrets, middle=theirs["middle"]) == {"middle"}
-        client.run(Job.builder().model(example("shapes"), given).build())
+        client.run(Job.builder().model(example("shapes"), given).proof("spot").build())
         assert found_in(memories(network), **secrets) >= {"head", "tail"}, "the search finds an unsplit model"
 
 

@@ -5,8 +5,10 @@ from __future__ import annotations
 import contextlib
 import os
 import signal
+import subprocess
 import uuid
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -15,10 +17,13 @@ from tests.support.networks.network import Network, running, until
 from tests.support.programs.images import busybox_image, processes_with, require_containers
 
 from quorate import Job
+from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.keys.sealing import Parties, quoted_core
 from quorate.errors import NetworkRunning
 from quorate.execute.worker_jail import machine_name
+from quorate.model.runs.workspace import RunInput
+from quorate.model.serialization.codec import decode
 from quorate.node.deployment import localnet
 from quorate.node.deployment.configs import Switches
 from quorate.policy.facts import job_facts
@@ -50,7 +55,7 @@ def test_a_tool_runs_sealed_with_its_files(net: Network, image: Path, tmp_path: 
     )
     assert (done.returncode, done.stdout) == (0, f"{value}\n"), done.stderr
     assert (tmp_path / "out" / "c").read_text() == content
-    assert "1 provider, unchecked" in done.stderr
+    assert "3 of 3 agree" in done.stderr
     for path in filter(Path.is_file, net.home.rglob("*")):
         with contextlib.suppress(FileNotFoundError):
             stored = bytes(path) + path.read_bytes()
@@ -78,6 +83,31 @@ def test_providers_agree_on_a_repeatable_one_and_the_receipt_names_the_wall(net:
     assert "no_network" in " ".join(receipt.trust)
     assert "glibc is pinned" in " ".join(receipt.trust)
     assert "not_dumpable" not in " ".join(receipt.trust)
+
+
+def test_differing_copies_name_their_files_and_fixes_that_work(net: Network, image: Path, tmp_path: Path) -> None:
+    def run(*options: str) -> subprocess.CompletedProcess[str]:
+        command = ("sh", "-c", "echo 7 > answer; cat /proc/sys/kernel/random/uuid > run.log")
+        return quorate(net.home, "run", "--container", str(image), "--out", str(tmp_path), *options, "--", *command)
+
+    is_refused(run(), "JobRejected", "of run.log differs", "with --vote-on answer;", "with --proof trust")
+    assert "3 of 3 agree on answer" in run("--vote-on", "answer").stderr
+    assert "1 provider, unchecked" in run("--proof", "trust").stderr
+
+
+def test_python_pins_a_container_unless_nobody_checks_it(image: Path) -> None:
+    def describe(builder: Builder) -> tuple[str, str, str, bool]:
+        draft = builder.build()
+        has_seed = bool(decode(draft.input, RunInput).workspace.seed)
+        return draft.proof.method, draft.program.kind, draft.program.profile, has_seed
+
+    tool = partial(Job.container, image, ["bash", "-c", ":"])
+    assert describe(tool()) == ("confirm", "pinned_container", "repeatable", True)
+    assert describe(tool(repeatable=True).proof("trust")) == ("trust", "pinned_container", "repeatable", True)
+    assert describe(tool().here()) == ("own", "container", "command", False)
+    for alone in (tool().proof("trust"), tool().replication(1), tool(repeatable=False)):
+        assert describe(alone) == ("trust", "container", "command", False)
+    assert tool().proof("trust").build().fingerprint == tool(repeatable=False).proof("trust").build().fingerprint
 
 
 def test_an_image_for_another_processor_is_refused(net: Network, tmp_path: Path) -> None:

@@ -303,7 +303,17 @@ def test_jobs_name_the_digest_and_a_batch_stays_on_it(
     write_docker_config(tmp_path, auths={private.host: {"auth": LOGIN}})
     digest = private.push("box", "1", busybox_image(config={"Env": ["WORD=first"]}))["digest"]
     Path("a.txt").touch()
-    command = ("--container", f"{private.host}/box:1", "--json", "--", "sh", "-c", "echo $WORD > word")
+    command = (
+        "--container",
+        f"{private.host}/box:1",
+        "--proof",
+        "trust",
+        "--json",
+        "--",
+        "sh",
+        "-c",
+        "echo $WORD > word",
+    )
     with running(1, switches=Switches(containers=True)) as net:
         refused = quorate(net.home, "run", "--public", *(word for word in command if word != "--json"))
         is_refused(refused, "PolicyRefused", "pass --share-private-image")

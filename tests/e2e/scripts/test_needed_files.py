@@ -106,7 +106,8 @@ def test_the_terminal_is_asked_while_standard_input_is_a_pipe(tmp_path):
     said = os.read(ours, 10_000).decode()
     os.close(ours)
     os.close(theirs)
-    assert "job.py reads a.csv (1 file, 1 byte). The 4 providers that run it can read them. Send? [Y/n]" in said
+    assert "job.py reads a.csv (1 file, 1 byte). The 3 operators that run it can read them; in a dispute" in said
+    assert "unless --operators limits them. Send? [Y/n]" in said
     assert "Please answer y or n." in said
 
 

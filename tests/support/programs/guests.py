@@ -86,11 +86,16 @@ def spin(count: int, run_ms: int = 60_000) -> Builder:
 
 def private(module: Path | str | bytes, data: bytes, replicas: int = 3) -> Draft:
     """A private job with a quorum of `replicas`."""
-    return Job.builder().wasm(module).private_input(data).with_ownership_proof().replication(replicas).build()
+    return voted(Job.builder().wasm(module).private_input(data).with_ownership_proof(), replicas).build()
 
 
 def public(module: Path | str | bytes, data: bytes = b"", replicas: int = 3) -> Draft:
-    return Job.builder().wasm(module).public_input(data).replication(replicas).build()
+    return voted(Job.builder().wasm(module).public_input(data), replicas).build()
+
+
+def voted(builder: Builder, replicas: int = 3) -> Builder:
+    """Have `replicas` providers vote. One alone gets the default method for one provider."""
+    return builder.replication(replicas).proof("quorum") if replicas > 1 else builder.replication(1)
 
 
 TALKER = wat_to_wasm("""(module

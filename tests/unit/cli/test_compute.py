@@ -72,7 +72,7 @@ async def test_submit_prints_the_job_id_as_its_last_word(
 ) -> None:
     done = await ask("submit", *private)
     assert (done.code, done.out.split()[-1]) == (0, only_job(desk))
-    assert "the 3 providers that run it can read them" in done.err
+    assert "the 3 operators that run it can read them" in done.err
     assert "private words" not in done.out + done.err
 
 

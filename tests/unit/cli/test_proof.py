@@ -425,7 +425,7 @@ def test_a_proof_with_secrets_is_never_advised_to_become_a_job(cause: str, tmp_p
     else:
         program = tmp_path / "f.py"
         program.write_text("from mhr import epoch, export\n@export\ndef f(p0: int) -> int:\n    return epoch() + p0\n")
-    with pytest.raises(errors.QuorateError, match="--proof quorum"):
+    with pytest.raises(errors.QuorateError, match="--proof confirm"):
         qp.make(program, "f", {"p0": 200_000})
     with pytest.raises(errors.QuorateError, match="providers would read the hidden values") as caught:
         qp.make(program, "f", hidden={"p0": 200_000})

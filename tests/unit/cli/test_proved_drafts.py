@@ -88,7 +88,7 @@ def test_a_script_is_no_contract_even_if_its_own_module_has_the_name_of_the_lang
 
 
 REFUSED: list[tuple[tuple[str, ...], dict[str, Any], type[errors.QuorateError], str]] = [
-    (("logs.py", "f"), {}, errors.NotProvable, r"logs\.py:5: the function f can reach LOG.*--proof quorum"),
+    (("logs.py", "f"), {}, errors.NotProvable, r"logs\.py:5: the function f can reach LOG.*--proof confirm"),
     (("long.mha",), {}, errors.NotProvable, "cycles: .* too long to prove, because the largest proof table"),
     (
         (SCORE,),

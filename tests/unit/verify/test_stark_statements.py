@@ -39,7 +39,7 @@ def calling(line: str, pops: int, pushes: int) -> bytes:
 def test_only_what_a_function_can_reach_counts(line: str, pops: int, pushes: int) -> None:
     contract = load(calling(line, pops, pushes))
     require_provable(contract, "pure")
-    with pytest.raises(NotProvable, match=rf"^code byte \d+: the function far can reach {line}, .*--proof quorum"):
+    with pytest.raises(NotProvable, match=rf"^code byte \d+: the function far can reach {line}, .*--proof confirm"):
         require_provable(contract, "far")
 
 

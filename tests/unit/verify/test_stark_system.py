@@ -191,7 +191,7 @@ def test_a_run_gets_the_least_class_or_the_one_that_is_asked_for() -> None:
     ("n", "hidden", "limit"), [(140_000, (), 262_144), (140_000, ("n",), 262_144), (0, (), 262_144)]
 )
 def test_a_run_that_fits_no_class_is_refused(n: int, hidden: tuple[str, ...], limit: int) -> None:
-    with pytest.raises(errors.ProofTooLong, match=f"limit: {limit} rows; .*--proof quorum"):
+    with pytest.raises(errors.ProofTooLong, match=f"limit: {limit} rows; .*--proof confirm"):
         shipped().prove(PROGRAM, Call("count", (n,)), TERMS._replace(hidden=Hidden(hidden, SALT)))
 
 

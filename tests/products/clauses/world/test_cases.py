@@ -48,9 +48,9 @@ def test_a_verified_result_starts_the_next_step_and_a_repeat_starts_nothing() ->
         case = await office.ended("ev-1")
         assert [(line.name, line.what, line.how) for line in case.lines] == [
             ("rain", "mm 143", "signed by met"),
-            ("mirror", "10 bytes", "4 of 4 agree"),
-            ("back", "mm 143", "4 of 4 agree, sealed"),
-            ("last", "10 bytes", "4 of 4 agree, sealed"),
+            ("mirror", "10 bytes", "3 of 3 agree"),
+            ("back", "mm 143", "3 of 3 agree, sealed"),
+            ("last", "10 bytes", "3 of 3 agree, sealed"),
         ]
         kinds = [type(office.entries()[place]).__name__ for place in case.entries]
         assert kinds == ["CaseStarted", *["StepJudged", "StepSubmitted", "StepVoted"] * 3, "CaseEnded"]

@@ -20,7 +20,8 @@ from quorate.errors import BadContract, BadEvent, BadText
 from quorate.model.responses.upgrade_views import UpgradeOrder
 from quorate.model.units import DAY_MS
 from quorate.model.users.grant import did_of
-from quorate.products.clauses.agent import event_intake, payments
+from quorate.products.clauses.agent import event_intake, payments, step_jobs
+from quorate.products.clauses.agent.drafts import run_builder
 from quorate.products.clauses.audit.links import payment
 from quorate.products.clauses.client.covers import read_cover
 from quorate.products.clauses.rules.case_state import StepGivenUp
@@ -54,7 +55,12 @@ def claim(amount_micro: int) -> dict[str, int]:
 
 @pytest.mark.parametrize("evidence", ["receipt", "anchor"])
 @earlier_release()
-def test_a_clause_without_operators_pays_only_if_it_stood_before_the_upgrade(evidence: str) -> None:
+def test_a_clause_without_operators_pays_only_if_it_stood_before_the_upgrade(
+    evidence: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # Protocol 9 has no check, so the steps are votes, as in the logs of that release.
+    monkeypatch.setattr(step_jobs, "run_builder", lambda *parts: run_builder(*parts).proof("quorum"))
+
     async def story(world: World) -> None:
         insured = await Insured(world).begin(10**6, SEALED, sealed=parcels(100))
         office, (ann, ben, _) = insured.office, insured.witnesses

@@ -110,6 +110,7 @@ async def other_jobs(world: World, office: Office, case: str) -> dict[str, Recei
         "input": draft(b'{"mm":499}'),
         "program": draft(program=PROGRAM.read_bytes() + b"\0\2\1x"),
         "proof": draft(proof=choose_proof("trust")),
+        "thin": draft(demands=replace(draft().demands, allow=("thin-pool",))),
         "no cause": draft(cause=None),
         "case": draft(cause=replace(cause, case="0" * 64)),
         "step": draft(cause=replace(cause, step="loss")),
@@ -179,7 +180,7 @@ def test_a_case_is_checked_by_the_count_that_decides_jobs(books: Books, monkeypa
     monkeypatch.setattr(verdicts, "count", lambda votes, size, _: count(votes, size, size + 1))
     report = books.verify(books.zips["plain"])
     assert report.outcome == "invalid"
-    assert "mirror" in report.line
+    assert "pay: approval" in report.line  # the steps are checks, and only the cover's call is a vote
     assert "the verdict does not follow" in report.line
 
 
@@ -414,6 +415,7 @@ LIES: list[tuple[str, Callable[[Liar], object]]] = [
     ("mirror: input: the job received a different input", lambda lie: lie.job("input")),
     ("mirror: run: the job ran a different module", lambda lie: lie.job("program")),
     ("mirror: run: the clause requires a quorum", lambda lie: lie.job("proof")),
+    ("mirror: run: the job allows thin-pool", lambda lie: lie.job("thin")),
     ("mirror: run: the job refers to no clause", lambda lie: lie.job("no cause")),
     ("mirror: run: the job specifies a different case", lambda lie: lie.job("case")),
     ("mirror: run: the job specifies a different attempt or step", lambda lie: lie.job("step")),
@@ -421,7 +423,7 @@ LIES: list[tuple[str, Callable[[Liar], object]]] = [
     ("mirror: run: the job has different labels", lambda lie: lie.job("labels")),
     ("mirror: members: the receipt cites a different rule", lambda lie: lie.job("rule")),
     ("mirror: members: the member", lambda lie: lie.job("member")),
-    ("mirror: run: 4 members have agreed, not 9", lambda lie: lie.change(log.StepVoted, "mirror", agreed=9)),
+    ("mirror: run: 3 members have agreed, not 9", lambda lie: lie.change(log.StepVoted, "mirror", agreed=9)),
     ("mirror: run: the receipt of mirror is missing", lambda lie: lie.change(log.StepVoted, "mirror", receipt=None)),
     ("mirror: result: result: this output is not the accepted", lambda lie: lie.output("mirror")),
     ("loss: result: result: this output is not the accepted", lambda lie: lie.output("loss")),

@@ -200,7 +200,7 @@ def test_the_check_finds_orphans_lost_files_and_an_edit_on_the_disk() -> None:
             f"file {last.output} of entry {place - 2} is lost",
         )
         (bundle,) = _files(folder / "log" / "tile" / "entries")
-        bundle.write_bytes(bundle.read_bytes().replace(b'"agreed":4', b'"agreed":3', 1))
+        bundle.write_bytes(bundle.read_bytes().replace(b'"agreed":3', b'"agreed":4', 1))
         assert (await audit.check()).findings == ("entry 5: this log entry was edited",)
 
     play(story, providers=4)

@@ -102,7 +102,7 @@ def test_each_verb_takes_privacy_shares_and_says_who_could_read(ask: Ask, tmp_pa
     job = ask(f"submit {RISK} --key march --json")["job"]
     assert ask(f"run {RISK} --key march --json")["job"] == job
     ordinary = ask("run ../guests/reverse.wasm --input words.txt")
-    assert "the 3 providers that run it can read them" in ordinary
+    assert "the 3 operators that run it can read them" in ordinary
     for verb in ("status", "result", "logs", "explain", "cancel", f"receipt --out {tmp_path}/r.json"):
         assert ask(f"{verb} --privacy shares --json")["job"] == job
     (listed,) = ask("list --privacy shares --limit 1 --json")["jobs"]

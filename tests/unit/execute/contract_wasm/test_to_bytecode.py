@@ -134,7 +134,7 @@ REFUSED = {
 def test_a_run_that_reaches_anything_else_is_refused_by_name_and_never_ends(named):
     translation = ModuleTranslation(module(*REFUSED[named]), "f")
     for attempt in (partial(translation.for_run, shown=()), translation.narrow):
-        with pytest.raises(NotProvable, match=re.escape(named) + ".*--proof quorum"):
+        with pytest.raises(NotProvable, match=re.escape(named) + ".*--proof confirm"):
             attempt(())
     assert run(load(translation.binary), "f", (), 10_000).trap is Trap.OUT_OF_CYCLES
 

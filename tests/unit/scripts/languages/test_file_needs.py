@@ -125,7 +125,8 @@ def test_one_question_and_its_answers():
     source, asked = "glob.glob('sales/*.csv'); open('a.csv')", []
     assert len(request_for(source, ask=lambda words: not asked.append(words)).files) == 3
     assert asked == [
-        "job.py reads sales/*.csv, a.csv (3 files, 6 bytes). The providers that run it can read them. Send?"
+        "job.py reads sales/*.csv, a.csv (3 files, 6 bytes). The providers that run it can read them, and in a "
+        "dispute all others that may run it. Send?"
     ]
     refused = request_for(source, ask=lambda words: False)
     assert (refused.files, refused.needed) == ([], "skip")
