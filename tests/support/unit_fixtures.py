@@ -40,7 +40,9 @@ async def client(door: Path, home: Path) -> AsyncIterator[Client]:
 
 @pytest.fixture
 def private_draft() -> Draft:
-    return Job.builder().wasm(ECHO).private_input(b"private words").with_ownership_proof().replication(3).build()
+    """A vote, because the fake node of these tests runs no check."""
+    builder = Job.builder().wasm(ECHO).private_input(b"private words").with_ownership_proof()
+    return builder.replication(3).proof("quorum").build()
 
 
 @pytest.fixture

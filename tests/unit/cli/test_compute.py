@@ -57,8 +57,8 @@ def data(tmp_path: Path) -> str:
 
 @pytest.fixture
 def private(module: str, data: str) -> tuple[str, ...]:
-    """The options of the design's example."""
-    return ("--wasm", module, "--input", data, "--private", "--replication", "3")
+    """A vote, because the fake node runs no check."""
+    return ("--wasm", module, "--input", data, "--private", "--proof", "quorum", "--replication", "3")
 
 
 def only_job(desk: BoxedHandler) -> str:
@@ -72,7 +72,7 @@ async def test_submit_prints_the_job_id_as_its_last_word(
 ) -> None:
     done = await ask("submit", *private)
     assert (done.code, done.out.split()[-1]) == (0, only_job(desk))
-    assert "the 3 operators that run it can read them" in done.err
+    assert "the 3 providers that run it can read them" in done.err
     assert "private words" not in done.out + done.err
 
 

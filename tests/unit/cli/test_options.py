@@ -66,16 +66,16 @@ def test_the_command_of_the_readme(module: Path, data: Path) -> None:
     draft = draft_of(JobOptions(wasm=module, input=data, private=True, replication=3))
     assert draft.private
     assert draft.input == b"[1, 2, 3]"
-    assert (draft.proof.method, draft.proof.replicas, draft.proof.threshold) == ("quorum", 3, 0)
+    assert (draft.proof.method, draft.proof.replicas, draft.proof.threshold) == ("confirm", 3, 0)
     assert draft.protections == {"commitment", "encryption", "ownership_proof"}
 
 
-def test_nothing_but_a_module_is_a_sealed_job_on_which_three_of_four_must_agree(module: Path) -> None:
+def test_nothing_but_a_module_is_a_sealed_job_on_which_three_must_agree(module: Path) -> None:
     draft = draft_of(JobOptions(), [str(module)])
     assert (draft.private, draft.input, draft.name) == (True, b"", "echo.wat")
-    assert (draft.proof.method, draft.proof.replicas, draft.proof.threshold) == ("quorum", 4, 3)
+    assert (draft.proof.method, draft.proof.replicas, draft.proof.threshold) == ("confirm", 3, 0)
     assert draft_of(JobOptions(away=True), [str(module)]) == draft_of(
-        JobOptions(wasm=module, private=True, proof="quorum")
+        JobOptions(wasm=module, private=True, proof="confirm")
     )
     assert draft.usual_proof == draft.proof, "it may run here"
     assert not draft_of(JobOptions(wasm=module, public=True)).private

@@ -32,7 +32,8 @@ def test_the_limit_of_the_price_is_named_only_if_it_matters(options: dict[str, o
 
 
 def test_the_first_line_says_if_only_three_providers_fit() -> None:
-    draft = draft_of(JobOptions(wasm=guests.ANSWER))
+    assert sent_line(draft_of(JobOptions(wasm=guests.ANSWER))).endswith("the 3 operators that run it can read them")
+    draft = draft_of(JobOptions(wasm=guests.ANSWER, proof="quorum"))
     assert sent_line(draft) == "input and result; only the 4 providers that run it can read them"
     assert sent_line(dataclasses.replace(draft, proof=SMALL_QUORUM)).endswith("providers fit, so all 3 must agree")
     assert "fit" not in sent_line(draft_of(JobOptions(wasm=guests.ANSWER, replication=3)))

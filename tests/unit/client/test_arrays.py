@@ -44,7 +44,7 @@ def array(*inputs: bytes) -> Draft:
 
 
 def private(*inputs: bytes) -> Draft:
-    return Job.builder().wasm(ECHO).private_array(inputs).with_ownership_proof().replication(3).build()
+    return Job.builder().wasm(ECHO).private_array(inputs).with_ownership_proof().replication(3).proof("quorum").build()
 
 
 # The builder
@@ -242,7 +242,9 @@ def inputs(tmp_path: Path) -> Path:
 
 
 async def test_submit_status_result_and_logs(ask: Asked, module: Path, inputs: Path) -> None:
-    done = await ask("submit", "--wasm", str(module), "--array", str(inputs), "--private", "--replication", "3")
+    done = await ask(
+        "submit", "--wasm", str(module), "--array", str(inputs), "--private", "--replication", "3", "--proof", "quorum"
+    )
     job = done.out.split()[-1]
     assert done.code == 0
     assert "elements: 3\n" in (await ask("status", job)).out
@@ -258,7 +260,20 @@ async def test_a_result_is_one_output_a_line_and_its_json_a_list(ask: Asked, mod
     done = await ask("run", "--wasm", str(module), "--array", str(path), "--proof", "trust")
     assert (done.code, done.out) == (0, "ONE\n\nTHREE\n")
     path.write_bytes(b"one\ntrap\n")
-    job = (await ask("submit", "--wasm", str(module), "--array", str(path), "--private", "--replication", "3")).out
+    job = (
+        await ask(
+            "submit",
+            "--wasm",
+            str(module),
+            "--array",
+            str(path),
+            "--private",
+            "--replication",
+            "3",
+            "--proof",
+            "quorum",
+        )
+    ).out
     shown = await ask("result", job.split()[-1], "--decrypt")
     assert (shown.code, shown.out) == (51, "ONE\n\n")
     assert "1 of 2 elements failed: element 1 ended with unreachable" in shown.err

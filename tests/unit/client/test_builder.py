@@ -86,7 +86,7 @@ def test_defaults_are_those_of_the_network() -> None:
         30_000,
         60_000,
     )
-    assert (draft.proof.method, draft.proof.replicas, draft.demands.allow) == ("rerun", 1, ())
+    assert (draft.proof.method, draft.proof.replicas, draft.demands.allow) == ("confirm", 3, ())
 
 
 def test_one_limit_changed_leaves_the_others() -> None:
@@ -145,7 +145,7 @@ def test_a_command_with_dependencies_is_a_command() -> None:
 
 
 def test_the_proof_dial() -> None:
-    assert private().replication(5).build().proof.method == "quorum"
+    assert private().replication(5).build().proof.method == "confirm"
     dial = private().proof("quorum", threshold=2).replication(3).build().proof
     assert (dial.replicas, dial.threshold) == (3, 2)
     assert private().proof("rerun", one_in=4).build().proof.one_in == 4

@@ -52,8 +52,10 @@ def test_arguments_and_environment_are_sealed_with_the_input() -> None:
     ],
 )
 def test_proof_and_memory_follow_the_offers(offered: tuple[int, ...], quorum: object, memory_mib: int) -> None:
+    vote = within_offers(run().proof("quorum").build(), offers(*offered))
+    assert (vote.proof.threshold, vote.proof.replicas) == quorum
     draft = within_offers(run().build(), offers(*offered))
-    assert (draft.proof.threshold, draft.proof.replicas) == quorum
+    assert (draft.proof.method, draft.proof.replicas) == ("confirm", 3)
     assert draft.limits.memory_bytes == memory_mib * MIB
     assert draft.fingerprint == run().build().fingerprint, "the same key finds the job again"
 

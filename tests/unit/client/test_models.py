@@ -60,7 +60,7 @@ NPY = saved(np.save, ROW)
 def test_each_form_of_an_input_gives_the_same_sealed_job(given: Any) -> None:
     draft = Job.builder().model(CLASSIFIER, given).build()
     assert draft.input == packed_arrays({"x": ROW})
-    assert (draft.private, draft.proof.method, draft.model.one_in) == (True, "spot", 20)
+    assert (draft.private, draft.proof.method, draft.model.one_in) == (True, "confirm", 20)
     assert draft.model.labels == ("health", "sport", "money")
 
 

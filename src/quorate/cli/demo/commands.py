@@ -1,8 +1,8 @@
 """`quorate demo`: runs a private job on a local network in a temporary directory.
 
 The demo starts six processes with their own keys and stores, and runs a Python script over a CSV file on three
-of four providers. It then packs the job into a bundle, which it verifies and reruns. All processes and files are removed at the
-end, even after Ctrl-C or an error. The other demos are in `market.py` and in the `products` package.
+of four providers. It then packs the job into a bundle, which it verifies and reruns. All processes and files are
+removed at the end, even after Ctrl-C or an error. The other demos are in `market.py` and in the `products` package.
 """
 
 from __future__ import annotations
