@@ -29,7 +29,7 @@ JOBS = 4
 def draft(given: bytes, proof: str) -> Draft:
     limits = ResourceLimits(fuel=LIMITS.fuel // 10, run_ms=(RUN_S + 10) * 1_000)
     job = Job.builder().wasm(PROGRAM).public_input(given).limits(limits).timeouts(**CLOCKS_MS).budget(10**9)
-    return (job.proof("rerun", one_in=1) if proof == "rerun" else job.replication(3)).build()
+    return (job.proof("rerun", one_in=1) if proof == "rerun" else job.proof("quorum").replication(3)).build()
 
 
 async def alive(world: World) -> None:

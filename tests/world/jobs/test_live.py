@@ -26,7 +26,7 @@ GIVEN = b"long %d aloud" % RUN_S
 
 
 def draft(*, private: bool = True) -> Draft:
-    job = Job.builder().wasm(PROGRAM).limits(ResourceLimits(run_ms=100_000)).replication(4)
+    job = Job.builder().wasm(PROGRAM).limits(ResourceLimits(run_ms=100_000)).proof("quorum").replication(4)
     return (job.private_input(GIVEN).with_ownership_proof() if private else job.public_input(GIVEN)).build()
 
 

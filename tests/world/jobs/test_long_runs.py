@@ -29,7 +29,12 @@ def draft(given: bytes, replicas: int = 4, run_ms: int = LIMITS.run_ms // 2) -> 
     """May run for half a day. Three of four must agree."""
     limits = ResourceLimits(fuel=10**12, run_ms=run_ms)
     job = Job.builder().wasm(PROGRAM).public_input(given).limits(limits).budget(10**9)
-    return (job.replication(replicas) if replicas > 1 else job.proof("trust")).build()
+    return (job.proof("quorum").replication(replicas) if replicas > 1 else job.proof("trust")).build()
+
+
+def checked(given: bytes) -> Draft:
+    limits = ResourceLimits(fuel=10**12, run_ms=600_000)
+    return Job.builder().wasm(PROGRAM).public_input(given).limits(limits).budget(10**9).build()
 
 
 def notes(world: World, job: str) -> list[str]:
@@ -51,6 +56,33 @@ def test_a_run_of_ten_minutes_is_not_taken_for_silence(replicas: int) -> None:
         assert not [line for line in notes(world, job) if "lost its place" in line]
 
     play(story, weather=LOSSY)
+
+
+@pytest.mark.parametrize(("providers", "turns"), [(4, 1), (8, 2)])
+def test_a_check_asks_no_further_operator_because_a_run_is_long(providers: int, turns: int) -> None:
+    given = b"long 120"
+
+    async def story(world: World) -> None:
+        began = asyncio.get_running_loop().time()
+        job = await world.submit(checked(given))
+        assert await world.result(job) == output(given)
+        assert turns * 120 < asyncio.get_running_loop().time() - began < turns * 120 + 30
+        assert len(world.jobs.states[bytes.fromhex(job)].current.slots) == 3
+
+    play(story, weather=LOSSY, providers=providers)
+
+
+def test_a_check_passes_over_a_member_that_never_ends() -> None:
+    async def story(world: World) -> None:
+        for given in (b"long 1", b"long 2", b"long 3", b"long 4"):
+            began = asyncio.get_running_loop().time()
+            job = await world.submit(checked(given))
+            assert await world.result(job) == output(given)
+            assert asyncio.get_running_loop().time() - began < 30
+        await asyncio.sleep(1)
+        assert not world.computers["p00"].role.engine._running, "it was told to stop"
+
+    assert play(story, providers=4, members={"slow_loris": 1}).ends() == {"completed": 4}
 
 
 @pytest.mark.parametrize("seed", seeds(8))

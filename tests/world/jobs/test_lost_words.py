@@ -83,7 +83,8 @@ def test_a_commitment_that_was_lost_is_asked_for_before_its_member_loses_the_pla
 
 
 @pytest.mark.parametrize("run_s", [30, 32, 35])
-def test_a_lost_commitment_does_not_repeat_a_long_run(run_s: int) -> None:
+@pytest.mark.parametrize(("proof", "turns"), [("quorum", 1), ("confirm", 2)])
+def test_a_lost_commitment_does_not_repeat_a_long_run(run_s: int, proof: str, turns: int) -> None:
     """The member's signs of life end with its run, and another provider could take its place."""
 
     async def story(world: World) -> None:
@@ -91,9 +92,9 @@ def test_a_lost_commitment_does_not_repeat_a_long_run(run_s: int) -> None:
         world.wire.meddlers.append(without_first_commitment(lost))
         job = Job.builder().wasm(PROGRAM).public_input(b"long %d" % run_s).limits(ResourceLimits(run_ms=120_000))
         began = asyncio.get_running_loop().time()
-        await world.result(await world.submit(job.replication(3).build()))
+        await world.result(await world.submit(job.proof(proof).replication(3).build()))
         assert lost
-        assert asyncio.get_running_loop().time() - began < run_s + 10
+        assert asyncio.get_running_loop().time() - began < turns * run_s + 8
 
     play(story)
 

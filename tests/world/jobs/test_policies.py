@@ -153,7 +153,7 @@ def test_a_policy_can_keep_a_job_from_the_own_machine() -> None:
         assert (await client.run(labelled(reverse(b"abc").away().build(), purpose="ads"))).paid_micro
         assert len(await client.list()) == 2
 
-    play(story, providers=2, both=1)
+    play(story, providers=3, both=1)
 
 
 def test_the_client_gives_no_key_to_a_member_that_its_node_should_have_left_out() -> None:

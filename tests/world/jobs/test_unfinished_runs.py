@@ -45,7 +45,8 @@ async def run(world: World, end: str, places: int = 3) -> str:
     given = b"long %d aloud" % (RUN_S if end == "finished" else 600)
     draft = Job.builder().wasm(PROGRAM).public_input(given).limits(limits).budget(10**8)
     draft.timeouts(match_ms=5_000, transfer_ms=5_000, run_ms=limits.run_ms, verify_ms=5_000)
-    job = await world.submit((draft.replication(places) if places > 1 else draft.proof("trust")).build())
+    draft = draft.proof("quorum").replication(places) if places > 1 else draft.proof("trust")
+    job = await world.submit(draft.build())
     await asyncio.sleep(RUN_S)
     if end == "cancelled":
         assert (await world.customers[0].live(job)).log

@@ -10,7 +10,7 @@ claim counts whenever it comes.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 import msgspec
 
@@ -146,11 +146,12 @@ def _build_request(state: JobState, slot: Slot) -> tuple[Effect, ...]:
     return rounds.send_assignments(state, slot.member, again=True)
 
 
-def _resend(state: JobState, now: Millis) -> JobStep:
+def _resend(state: JobState, heard: Mapping[NodeId, Millis], now: Millis) -> JobStep:
     """Repeat the unanswered requests, less often to a member that is at work, is away, or has made its claim."""
     effects: list[Effect] = []
     for slot in state.current.live:
-        is_urgent = state.stage == "delivering" or not (slot.away_ms or slot.opening or (slot.ack and not slot.commit))
+        can_wait = slot.away_ms or slot.opening or rounds.is_at_work(state, slot, heard, now)
+        is_urgent = state.stage == "delivering" or not can_wait
         if now >= slot.probed_ms + PROBE_MS * (1 if is_urgent else SKIPPED_RESENDS + 1):
             effects += _build_request(state, slot)
             state = _put(state, msgspec.structs.replace(slot, probed_ms=now))
@@ -184,7 +185,7 @@ def _on_reviewed(state: JobState, event: JobEvent, now: Millis) -> JobStep:
         return state, (*stops, *asks)
     if now >= phase_deadline(state):
         return endings.on_phase_timeout(state, now)
-    state, repeats = _resend(state, now)
+    state, repeats = _resend(state, event.heard, now)
     return state, (*stops, *asks, *repeats)
 
 
@@ -340,7 +341,7 @@ def _end_for_budget(state: JobState, places: int, now: Millis) -> JobStep:
 
 
 def _on_tick_while_delivering(state: JobState, event: JobEvent, now: Millis) -> JobStep:
-    return endings.on_phase_timeout(state, now) if now >= phase_deadline(state) else _resend(state, now)
+    return endings.on_phase_timeout(state, now) if now >= phase_deadline(state) else _resend(state, {}, now)
 
 
 def _on_stored(state: JobState, event: JobEvent, now: Millis) -> JobStep:

@@ -664,7 +664,7 @@ def _resend_unanswered(state: JobState, heard: Mapping[NodeId, Millis], now: Mil
             continue
         retry = _build_retry(state, slot)
         may_skip = (now - slot.assigned_ms) // PROBE_MS % (SKIPPED_RESENDS + 1)
-        if may_skip and (slot.away_ms or _is_at_work(state, slot, heard, now)):
+        if may_skip and (slot.away_ms or is_at_work(state, slot, heard, now)):
             current = with_slot(current, msgspec.structs.replace(slot, probed_ms=now))
         elif retry:
             current = with_slot(current, msgspec.structs.replace(slot, probed_ms=now))
@@ -672,7 +672,7 @@ def _resend_unanswered(state: JobState, heard: Mapping[NodeId, Millis], now: Mil
     return with_round(state, current), tuple(effects)
 
 
-def _is_at_work(state: JobState, slot: Slot, heard: Mapping[NodeId, Millis], now: Millis) -> bool:
+def is_at_work(state: JobState, slot: Slot, heard: Mapping[NodeId, Millis], now: Millis) -> bool:
     """Return whether the provider in `slot` has accepted the job, and may still be working on it.
 
     Return False once its run limit has passed or its heartbeats have stopped. Either can mean that it has committed and
