@@ -34,13 +34,14 @@ from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import AMOUNT_MAX, ROUNDS_MAX, Digest, Fuel, MicroCredits, Millis
 from quorate.privacy.tier import Tier
 from quorate.privacy.tiers import in_hardware, tier_named
-from quorate.verify.methods import method_of
+from quorate.verify.methods import DEFAULT_FOR_ONE, choose_proof, method_of
 
 if TYPE_CHECKING:
     from quorate.execute.models.split.worker_messages import TailNeeds
     from quorate.scripts.request import RunRequest
 
 PROTECTIONS = ("commitment", "encryption", "ownership_proof")
+FORMER_VOTE = Proof(method="quorum", replicas=4, threshold=3, one_in=1)
 LAST_NAMED_EDITION = 5
 """In a fingerprint, each later native edition counts as this one, so that an upgrade renames no stored batch."""
 
@@ -396,6 +397,10 @@ class Draft:
         """
         if self.slot_wait:  # ignored, so that idempotency keys from 0.6.0 and earlier still match
             return self.without_slot_wait().fingerprint
+        if self.usual_proof and self.usual_proof.is_check:  # stored keys and maps have the default of release 0.8.0
+            former = FORMER_VOTE if "proof" in self.left_open else choose_proof(DEFAULT_FOR_ONE)
+            proof = former if self.proof == self.usual_proof else self.proof
+            return replace(self, proof=proof, usual_proof=former).fingerprint
         if self.named_choices:
             return as_named(self).fingerprint
         older = tuple(choice for choice in self.choices if not is_v3_container(choice[0]))
