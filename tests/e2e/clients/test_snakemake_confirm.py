@@ -105,7 +105,7 @@ def test_a_failure_is_confirmed_and_retried_and_unchecked_steps_share_the_budget
     options = ("--quorate-replication", "2", "--quorate-unchecked", "first", "--quorate-budget", "3")
     printed = flow.run(*CONFIRM, *options, "--keep-going", "--retries", "1", exit_code=1)
     assert "the command ended with exit code 7" in printed
-    assert "rule last: unchecked, because an input is; 3 of 3 agree" in printed
+    assert "rule last: unchecked, because an input is; 2 of 2 agree" in printed
     jobs = flow.list_jobs()
     assert sorted(view.name.split()[0] for view in jobs) == ["broken", "broken", "first", "last"]
     assert read_cost_micro(printed) == pytest.approx(sum(view.paid_micro for view in jobs), abs=100)
