@@ -18,12 +18,7 @@ import (
 const waitMs = 10_000
 
 func endOf(view values.JobView) error {
-	end := cmp.Or(fault.Kind(view.Error), fault.JobFailed).In("job", "%s", cmp.Or(view.Detail, view.State))
-	lacksOperators := end.Kind == fault.CohortTooLarge && strings.Contains(view.Detail, " independent operators, ")
-	if lacksOperators && !strings.Contains(view.Detail, "; fix: ") {
-		end.Fix = "add operators, or accept two with Replicas(2), or one that nobody checks with Trust"
-	}
-	return end
+	return cmp.Or(fault.Kind(view.Error), fault.JobFailed).In("job", "%s", cmp.Or(view.Detail, view.State))
 }
 
 // Status is the state of a job now.

@@ -200,7 +200,7 @@ func TestAJobThatNamesNoProofIsCheckedOrStops(t *testing.T) {
 	pair := reverse.Demands(values.Demands{Operators: operators[:2]})
 	_, err := c.run(pair.Timeouts(values.Timeouts{MatchMs: 2_000}))
 	refused(t, fault.CohortTooLarge)(nil, err)
-	equal(t, strings.Contains(err.Error(), "Replicas(2)"), true)
+	equal(t, strings.Contains(err.Error(), "fewer replicas"), true)
 	thin := reverse.Demands(values.Demands{Allow: []string{"thin-pool"}})
 	for at, draft := range []Draft{reverse, pair.Replicas(2), thin} {
 		found := c.verified(t, must.Get(c.run(draft)))

@@ -68,7 +68,7 @@ export async function usualCheck({ home, program }) {
   const operators = (await q.quote(draft)).offers.map(({ operator }) => operator).sort();
   const among = (count) => draft.demands({ operators: operators.slice(0, count) });
   const hurried = (each) => runner(q)(each.timeouts({ match_ms: 2_000 }));
-  await assert.rejects(hurried(among(2)), { name: "CohortTooLarge", message: /only 2 .*; fix: .*replicas\(2\)/ });
+  await assert.rejects(hurried(among(2)), { name: "CohortTooLarge", message: /only 2 .*; fix: .*fewer replicas/ });
   const found = [];
   for (const each of [draft, among(3), among(2).replicas(2), draft.demands({ allow: ["thin-pool"] })]) {
     const result = await runner(q)(each);

@@ -17,6 +17,7 @@ from quorate.model.sentences.unreachable_advice import UNREACHABLE, out_of_reach
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
 
+FEWER_OPERATORS = "add operators, ask for fewer replicas, or choose the proof trust for one run that nobody checks"
 NO_PROVER = "no provider sells proof stark"
 
 
@@ -104,7 +105,8 @@ def _describe_cause(core: JobCore, found: int, listings: Sequence[Listing]) -> t
     if tier_of(core).is_joint:
         fix = "name or invite other operators; quorate network members lists them"
         return f"the job needs operators of {width} neighbourhoods, but only {found} can run it{among}", fix
-    return f"{what} independent operators, but only {found} can run this job{among}", ""
+    fix = FEWER_OPERATORS if proof.is_check and found else ""
+    return f"{what} independent operators, but only {found} can run this job{among}", fix
 
 
 def _describe_enclave_gap(core: JobCore, offers: list[Offer]) -> tuple[str, str] | None:

@@ -155,7 +155,7 @@ def read_run(job: JobParts, large_inputs: Sequence[InputFile] = ()) -> RecipeRun
         settings = settings_of(given.workspace)
         if settings.has_real_clock:
             message = "this job had the real clock, so no rerun would be the same"
-            raise InvalidField(message, field="job", fix="run it again with the default vote")
+            raise InvalidField(message, field="job", fix="run it again with the default proof")
         edition = " ".join(core.program.entry.split()[:2])
         runtime = describe_native_runtime(edition, lock_of(job.module), settings, frozenset())
         clock_ms = settings.clock_ms or clock_ms

@@ -49,16 +49,7 @@ const [DRAW_WAIT_MS, WAIT_MS] = [500n, 10_000n];
 const EMPTY_STATE: Bytes = Uint8Array.of(0xa0);
 const hasEnded = ({ state }: v.JobView) =>
   ["completed", "failed", "timed_out", "cancelled", "rejected"].includes(state);
-const FEWER_OPERATORS = "add operators, or accept two with replicas(2), or one that nobody checks with trust()";
-
-function endOf({ error, detail, state }: v.JobView): Error {
-  const lacksOperators = error === "CohortTooLarge" && / independent operators, (?!.*; fix: )/.test(detail);
-  return errorNamed(
-    error || "JobFailed",
-    detail || `the job is ${state}`,
-    lacksOperators ? { fix: FEWER_OPERATORS } : {},
-  );
-}
+const endOf = (view: v.JobView) => errorNamed(view.error || "JobFailed", view.detail || `the job is ${view.state}`);
 
 /** Name a job by its id in hexadecimal, or by the beginning of it. */
 export class Client {

@@ -210,7 +210,7 @@ def _print_started(net: LocalNet, home: Path, took_ms: float, nodes: int | None,
         if profile := profile_named(load_config(home / name / "config.json").device_profile):
             render.note(f"{name} has the profile {profile.described}")
     render.note(f"home {home}")
-    unchecked = "" if providers > 2 else " --proof trust"  # too few providers for the default vote
+    unchecked = "" if providers > 2 else " --proof trust"  # too few providers for the default check
     render.note(f"next: quorate run script.py --file data.csv{unchecked}")
 
 
