@@ -42,6 +42,8 @@ from quorate.dashboard.results import checked
 from quorate.errors import BadCommitment, NoNetwork
 from quorate.language.assembler import assemble
 from quorate.market.amount_formatting import in_credits
+from quorate.model.job import Job as SignedJob
+from quorate.model.serialization.codec import decode
 
 pytestmark = pytest.mark.slow
 WINDOWS = QUICK_REFUNDS
@@ -287,6 +289,19 @@ def test_a_script_that_lacked_a_file_shows_no_result_unless_that_was_accepted() 
         assert "looked for rates.csv" in board.read(path)
         fix = re.search(r"quorate (result \w+ --skip-missing)", board.read(path))
         assert quorate(network.home, *fix[1].split()).stdout == "rate 54\n"
+
+
+def test_the_default_job_is_a_check_that_cannot_cost_more_than_its_quote(board: Dashboard, client: Quorate) -> None:
+    chosen = [("program", ("reverse.wasm", guests.REVERSE.read_bytes())), ("input", ("in.txt", b"drawer"))]
+    quoted = board.http.post("/submit/quote", files=chosen).text
+    assert all(said in words(quoted) for said in ("no wrong result is accepted", "up to all 4 in a dispute"))
+    agreed = dict(re.findall(r'name="(agreed|key)" value="(\w+)"', quoted))
+    board.http.post("/submit", data=agreed, files=chosen)
+    job = client.wait_settled(client.list()[0].job).job
+    core = decode(client.receipt(job).job.body, SignedJob).core
+    assert core.proof.method == "confirm"
+    assert core.budget_micro <= int(agreed["agreed"])
+    assert all(said in board.read(f"/jobs/{job}") for said in ("3 of 3 agree", "reward"))
 
 
 def test_a_job_is_sent_once_and_only_at_its_price(board: Dashboard, client: Quorate) -> None:

@@ -90,8 +90,14 @@ def test_only_the_user_decides_to_trust_one_provider() -> None:
     assert within_offers(run().proof("trust").build(), offers(256)).proof.method == "trust"
 
 
+def test_a_key_of_release_0_8_0_still_names_a_job_with_the_default_proof() -> None:
+    builder = Builder().wasm('(module (func (export "run")))').public_input(b"")
+    assert builder.build().fingerprint.hex().startswith("7470e1fe")
+    assert builder.everyday(AskedLimits()).build().fingerprint.hex().startswith("75a72dc0")
+
+
 def test_the_default_fuel_is_what_the_budget_buys() -> None:
-    assert within_offers(run().budget(20_520).build(), offers(256, 256, 256, 256)).limits.fuel == 10**9
+    assert within_offers(run().budget(15_390).build(), offers(256, 256, 256, 256)).limits.fuel == 10**9
 
 
 def test_hours_bring_the_fuel_and_the_budget_for_them() -> None:

@@ -101,14 +101,16 @@ def test_the_offers_say_whether_providers_vote_and_two_builds_never_do() -> None
         liar = (sold("floats"), sold("whole", build=OTHER_BUILD))
         await sell(world, *[(floats, sold("whole"))] * 4, liar)
         voted, alone = await bought(world, call("whole")), await bought(world, call("floats"))
-        assert (voted.proof, voted.agreed, alone.proof, alone.agreed) == ("quorum", 4, "spot", 1)
+        assert (voted.proof, voted.agreed, alone.proof, alone.agreed) == ("confirm", 3, "spot", 1)
+        bare = [await client.submit(Job.builder().function(name, data=b"x").build()) for name in ("whole", "floats")]
+        assert [(await client.wait_settled(job)).proof for job in bare] == ["confirm", "spot"]
         quote = (await client.fit(call("whole").build())).quote
         assert (quote.engine, len(quote.offers)) == (build_engine(BUILD), 4)
 
         for asked in (call("floats").replication(3), call("floats").proof("quorum"), call("floats").proof("rerun")):
             with pytest.raises(InexactFunction, match=r"results of floats differ.*--proof spot"):
                 await client.fit(asked.build())
-        with pytest.raises(ContradictoryOptions, match=r"^proof: the proof method quorum compares the results"):
+        with pytest.raises(ContradictoryOptions, match=r"^proof: the proof method confirm compares the results"):
             await client.quote(Job.builder().function("whole").replication(3).build().variants[0])
         await sell(world, *[(floats,)] * 5)
         with pytest.raises(NoSuchFunction, match="quorate function add whole"):
@@ -223,7 +225,7 @@ def test_other_weights_another_text_and_more_seconds_gain_a_provider_nothing(cap
         real, other = sold(name, build=catalogue_build(catalogue()[name])), sold(name, build=OTHER_BUILD)
         await sell(world, *[(real,)] * 4, (other,))
         answer(world, *[b"the river rose"] * 4, b"River Road")
-        honest = await bought(world, call(name, b"long 6"))
+        honest = await bought(world, call(name, b"long 6").proof("quorum"))
         assert honest.vote_line == "4 of 4 agree"
         assert "operator-4" not in {offer.operator for offer in (await client.fit(call(name).build())).quote.offers}
 
@@ -239,11 +241,11 @@ def test_other_weights_another_text_and_more_seconds_gain_a_provider_nothing(cap
             await bought(world, call("wisper-tiny"))
 
         world.computers["p00"].role.engine.meter_error_ms = 30_000
-        stretched = await bought(world, call(name, b"long 6"))
+        stretched = await bought(world, call(name, b"long 6").proof("quorum"))
         assert (stretched.agreed, stretched.paid_micro) == (4, honest.paid_micro)
 
         answer(world, b"River Road", *[b"the river rose"] * 4)
-        view = await bought(world, call(name))
+        view = await bought(world, call(name).proof("quorum"))
         assert view.vote_line == "3 of 4 agree (1 gave another result; outvoted: operator-0)"
         assert (await client.result(view.job)).decrypt() == b"the river rose"
 

@@ -21,7 +21,7 @@ def test_one_pass_confirms_the_honest_text_and_no_other(models_home: Path) -> No
     assert "Paris" in done.stdout
 
     data = json.dumps({"messages": [{"role": "user", "content": QUESTION}]}).encode()
-    draft = Job.builder().function(MODEL, SHORT, data=data).build()
+    draft = Job.builder().function(MODEL, SHORT, data=data).proof("spot").build()
     ran, is_confirmed = asyncio.run(check_here(draft, "", done.stdout.replace("Paris", "Lyon").encode()))
     assert not is_confirmed
     assert b"Paris" in ran.elements[0].written

@@ -1,0 +1,59 @@
+"""What the command line prints about a check: its odds, who may read its input, and the operators that it waits for."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+
+import pytest
+from tests.world.check.test_checked_jobs import draft_of, put_to_sleep
+from tests.world.simulation.world import World, play
+
+from quorate.cli.jobs.explain_output import print_explanation, print_short_quote
+from quorate.cli.jobs.progress import LineDisplay, follow
+from quorate.model.responses.views import JobView
+
+pytestmark = pytest.mark.slow
+
+
+def test_a_quote_and_a_waiting_job_name_the_sleepers(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def read() -> str:
+        return " ".join("".join(capsys.readouterr()).split())
+
+    async def story(world: World) -> None:
+        client, sleepers = world.customers[0], world.town.providers[2:]
+
+        async def poll(job: str) -> AsyncIterator[JobView]:  # the simulated node has no stream of events
+            while True:
+                yield await client.status(job)
+                await asyncio.sleep(5)
+
+        await put_to_sleep(world, sleepers)
+        quote = await client.quote(draft_of(world))
+        print_short_quote(quote)
+        printed = read()
+        assert "odds If 1 of the 4 operators here lies, no wrong result is accepted. asleep " in printed
+        assert all(words in printed for words in ("operator-2", "operator-3", "up to all 4 in a dispute"))
+        print_short_quote(quote, is_anonymous=True)
+        assert "this job's result is wrong: never" in read()
+        print_short_quote(await client.quote(draft_of(world, allow=("thin-pool",))))
+        assert "The job allows thin-pool" in read()
+
+        job = await world.submit(draft_of(world))
+        monkeypatch.setattr(client, "watch", poll)
+        following = asyncio.create_task(follow(client, job, LineDisplay(lambda line: None)))
+        await asyncio.sleep(120)
+        in_a_pipe = read()
+        print_explanation(await client.explain(job), await client.status(job))
+        explained = read()
+        for printed in (in_a_pipe, explained):
+            assert printed.count("waiting for operators to return (operator-2, operator-3") == 1
+            assert all(way in printed for way in ("--operators", "--allow thin-pool", "quorate network remove"))
+        assert "round:" not in explained
+        for name in sleepers:
+            await world.computers[name].start()
+        assert (await following).has_result
+
+    play(story, providers=4)
