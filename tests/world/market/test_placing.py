@@ -70,7 +70,7 @@ def test_a_job_without_a_proof_runs_here_with_no_letter_and_no_payment(private: 
         ]
         assert (own.outcome, own.line, own.accepted, bought.outcome) == ("unauthenticated", OWN_RUN, False, "valid")
 
-    assert len(play(story, providers=2, both=1).money.settlements) == 1
+    assert len(play(story, providers=3, both=1).money.settlements) == 1
 
 
 def test_it_runs_while_nobody_else_can_be_reached() -> None:
@@ -91,16 +91,16 @@ def test_what_the_user_asks_for_is_bought() -> None:
     async def story(world: World) -> None:
         client = owner(world)
         assert await proof_of(client, reverse(b"abc").proof("trust")) == "trust"
-        assert await proof_of(client, reverse(b"abc").replication(2)) == "quorum"
-        assert await proof_of(client, reverse(b"abc").away()) == "rerun"
-        assert await proof_of(client, reverse(b"abc").operators("operator-0", "operator-1")) == "rerun"
+        assert await proof_of(client, reverse(b"abc").replication(2)) == "confirm"
+        assert await proof_of(client, reverse(b"abc").away()) == "confirm"
+        assert await proof_of(client, reverse(b"abc").operators("operator-0", "operator-1", "operator-2")) == "confirm"
         changed = replace(reverse(b"abc").build(), proof=world.draft(b"", "trust").proof)
         assert not (await client.quote(changed)).is_here
         assert (await client.quote(reverse(b"abc").build())).is_here
         with pytest.raises(CannotRunHere, match="cannot serve a job with a choice of operators on its own"):
             await client.submit(reverse(b"abc").operators("operator-0").here().build())
 
-    play(story, providers=2, both=1)
+    play(story, providers=3, both=1)
     for wrong in (lambda job: job.proof("trust").here(), lambda job: job.here().away()):
         with pytest.raises(ContradictoryOptions, match="cannot be used together with here"):
             wrong(reverse(b"")).build()  # type: ignore[no-untyped-call]
@@ -117,7 +117,7 @@ def test_a_quote_shows_the_ways_to_buy_also_if_the_job_would_run_here(capsys: py
             table = capsys.readouterr().out.partition("\n\n")[0]
             assert [line.split()[0] for line in table.splitlines()[1:]] == ways
 
-    play(story, providers=2, both=1)
+    play(story, providers=3, both=1)
 
 
 def test_a_small_node_delegates_the_same_call() -> None:
@@ -126,15 +126,15 @@ def test_a_small_node_delegates_the_same_call() -> None:
 
     async def story(world: World) -> None:
         assert await proof_of(owner(world, "Community"), needing(16)) == "own"
-        assert await proof_of(owner(world, "Community"), needing(17)) == "rerun"
+        assert await proof_of(owner(world, "Community"), needing(17)) == "confirm"
         client = owner(world, "Minimal")
-        assert await proof_of(client, needing(1)) == "rerun"
+        assert await proof_of(client, needing(1)) == "confirm"
         forced = needing(1).here().build()
         for draft in (forced, replace(forced, is_placed=True, private=False, protections=frozenset())):
             with pytest.raises(CannotRunHere, match="of class Minimal"):  # by the client, then by the node
                 await client.submit(draft)
 
-    play(story, providers=2, both=1)
+    play(story, providers=3, both=1)
 
 
 @pytest.mark.slow
@@ -143,11 +143,11 @@ def test_jobs_are_bought_while_no_slot_is_free_soon() -> None:
         client, slots = owner(world), world.nodes[0].node.roles[1].publisher.offer.slots  # type: ignore[attr-defined]
         long = await client.submit_many([reverse(b"long 20 s").build()] * max(slots, SLOTS))
         await asyncio.sleep(10)
-        assert await proof_of(client, reverse(b"abc")) == "rerun"
+        assert await proof_of(client, reverse(b"abc")) == "confirm"
         assert await proof_of(client, reverse(b"abc").here()) == "own"
         assert {view.proof for view in await client.wait_all(long)} == {"own"}
 
-    play(story, providers=2, both=1)
+    play(story, providers=3, both=1)
 
 
 def test_a_tenant_never_gives_its_key_to_the_node() -> None:
