@@ -96,7 +96,8 @@ def test_files_outside_the_working_directory_are_named_where_no_log_is_shown(net
 
 def test_a_lost_link_is_named_once_by_each_command(net: Network, tmp_path: Path) -> None:
     script = "echo 1 > table.csv; ln -s /bin/sh latest.csv"
-    shown = run(net, *LOSSY, script=script).stderr
+    alone = (*LOSSY, "--proof", "trust")  # a log that is compared has no names
+    shown = run(net, *alone, script=script).stderr
     assert (shown.count("latest.csv"), shown.count("write a copy")) == (1, 1)
     assert quorate(net.home, "result").stderr.count("namely latest.csv; write a copy") == 1
     (note,) = json.loads(quorate(net.home, "result", "--json").stdout)["notes"]
@@ -104,9 +105,9 @@ def test_a_lost_link_is_named_once_by_each_command(net: Network, tmp_path: Path)
     for name in ("a.in", "b.in", "elements/gone"):
         (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).touch()
-    shown = run(net, *LOSSY, "--each", "*.in", script=script).stderr
+    shown = run(net, *alone, "--each", "*.in", script=script).stderr
     assert (shown.count("left out"), shown.count("for a.in, and similarly for 1 other run: left out")) == (1, 1)
-    (note,) = json.loads(run(net, *LOSSY, "--json", "--each", "*.in", script=script).stdout)["notes"]
+    (note,) = json.loads(run(net, *alone, "--json", "--each", "*.in", script=script).stdout)["notes"]
     assert note.startswith("not from this run: elements/gone;")
 
 

@@ -93,9 +93,10 @@ class Network:
         return next(name for name, key in self.ids.items() if key.hex().startswith(text))
 
     def drawn(self, view: JobView, number: int = 1) -> list[str]:
-        """The cohort that the draw gave round `number`, by name."""
-        line = next(note.text for note in view.notes if note.text.startswith(f"round {number}: drawn"))
-        return [self.name_of(word.strip(",")) for word in line.split("drawn ")[1].split()]
+        """The cohort that the draw gave round `number`, or the providers that a check asked first, by name."""
+        start = "asked " if view.proof == "confirm" else f"round {number}: drawn "
+        line = next(note.text for note in view.notes if note.text.startswith(start))
+        return [self.name_of(word.strip(",")) for word in line.removeprefix(start).split()]
 
     # What the API hands to anyone who may open its socket
 

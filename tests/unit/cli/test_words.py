@@ -29,6 +29,7 @@ from quorate.model.units import MicroCredits, Millis
 from quorate.node.deployment.control import ProcessStatus
 from quorate.node.deployment.supervisor import how_ended
 from quorate.node.roles.provider.selftest import Passed
+from quorate.node.roles.requester.views import view_of
 
 
 @pytest.fixture
@@ -167,7 +168,7 @@ def test_a_quote_for_what_cannot_be_had_is_a_refusal(
 
 def test_an_explanation_says_who_was_asked_and_what_was_decided(town: Town, capsys: pytest.CaptureFixture[str]) -> None:
     state = town.run(town.job(quorum(3)), {1: "silent"})
-    explain_output.print_explanation(explain(state, Millis(town.now)))
+    explain_output.print_explanation(explain(state, Millis(town.now)), view_of(state, Millis(town.now)))
     shown = capsys.readouterr().out
     assert "timeout: none is running" in shown
     assert "has revealed its result" in shown

@@ -142,7 +142,7 @@ FOR_PROOF = replace(
     only={
         Mode.SHARES: lambda name: name == VOTE,
         Mode.EACH: lambda name: not method_named(name).is_proved,
-        Mode.CONTRACT | SPLITS: lambda name: name != CHECK,
+        SPLITS: lambda name: name != CHECK,
     },
 )
 FOR_PROVING = Scope(Mode.CONTRACT | ANY_COMMAND, deferred=Mode.JOB | Mode.EACH | SPLITS)

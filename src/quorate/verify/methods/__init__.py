@@ -56,7 +56,9 @@ def choose_proof(
     `replicas` is the number of providers, `threshold` how many must agree (0 for the network's default), and one job in
     `one_in` is checked. Raises a UserError for a number that is out of range, or that the method would ignore.
     """
-    name = name or (DEFAULT_FOR_ONE if replicas == 1 or (one_in and not replicas) else VOTE if threshold else CHECK)
+    name = name or (
+        DEFAULT_FOR_ONE if replicas == 1 or (one_in is not None and not replicas) else VOTE if threshold else CHECK
+    )
     require_options(name, {"threshold": bool(threshold), "one_in": one_in is not None})
     usual = METHODS[name].replicas
     if replicas is None and usual == 1 and "replication" in METHODS[name].options:
