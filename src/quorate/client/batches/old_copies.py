@@ -8,7 +8,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 from collections.abc import Iterable
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 import msgspec
 
@@ -44,7 +44,7 @@ class CopiedRun(msgspec.Struct):
 
 
 class Stop(msgspec.Struct, frozen=True):
-    cause: str
+    cause: Literal["split", "outvoted", "unanswered", "dropped"]
 
 
 class Standing(msgspec.Struct, frozen=True):
