@@ -14,6 +14,7 @@ import msgspec
 import pytest
 from tests.support.networks.network import Network, until
 from tests.support.networks.stored_blobs import asked_for, blob_path, spoil, times_asked
+from tests.support.programs import guests
 from tests.support.programs.linked_guests import ADD, SUM_OF_SQUARES, TALLY, Linked, made, sum_of_squares, tower
 
 from quorate import Draft, Job, Quorate
@@ -130,8 +131,8 @@ def test_a_member_mends_its_own_corrupt_copy_of_a_dependency(network: Network, c
 
 
 def claiming(libraries: tuple[bytes, ...]) -> Draft:
-    """A draft whose program lists these, whatever it imports."""
-    draft = public(SUM_OF_SQUARES, b"x")
+    """A draft whose program lists these, whatever it imports. It is a vote, which waits for every member's answer."""
+    draft = guests.voted(builder_of(SUM_OF_SQUARES).public_input(b"x")).build()
     ordered = sorted(libraries, key=blob_digest)
     program = msgspec.structs.replace(draft.program, dependencies=tuple(map(blob_digest, ordered)))
     return dataclasses.replace(draft, program=program, dependencies=tuple(ordered))
