@@ -73,6 +73,6 @@ def test_no_false_claim_earns_more_than_honesty_under_the_check(strategy: str) -
 
 
 def test_padded_processor_time_raises_the_mean_price_far_less_than_its_cap() -> None:
-    """Two of the three that agree must be colluders, which they are in about one job in six."""
+    """Two of the three that agree must be colluders, which an even draw gives them in one job in eight."""
     fair, padded = (play_checked(kind, 66, is_timed=True).unit_prices[HONEST] for kind in (HONEST, TIME_PADDER))
     assert fair < padded < fair * (1 + (PADDING_FACTOR - 1) / 3)

@@ -23,7 +23,7 @@ STALLERS = ("stall", "hold")
 @pytest.mark.parametrize("setting", SETTINGS)
 @pytest.mark.parametrize("strategy", [name for name in STRATEGIES if name != "none"])
 def test_all_jobs_finish_within_the_odds_and_only_colluders_are_distrusted(strategy, setting):
-    """At these odds, one user in 25 gets a wrong result. Chance gives three to five users less than once in 500."""
+    """At these odds, at most one user in 25 gets a wrong result, so a single one is no fault."""
     found = [run_trial(SETTINGS[setting]._replace(strategy=strategy, seed=seed)) for seed in SEEDS]
     assert all(one.finished == JOBS and one.bound < 0.05 for one in found), found
     assert sum(one.wrong for one in found) <= (2 if LARGE else 1), found
