@@ -18,9 +18,9 @@ from snakemake_interface_executor_plugins.settings import SharedFSUsage
 
 import quorate
 from quorate import errors
-from quorate.model.job_listing import is_copy
+from quorate.client.batches.records import is_copy
+from quorate.verify.check.requirements import COPIES_MIN
 from quorate.verify.methods import CHECK
-from quorate.verify.methods.confirm import COPIES_MIN
 from snakemake_executor_plugin_quorate import results
 from snakemake_executor_plugin_quorate.commands import read_script
 from snakemake_executor_plugin_quorate.images import load_image_records

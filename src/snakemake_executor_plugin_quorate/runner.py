@@ -33,7 +33,7 @@ from quorate.client.keys.keyring import keyring_of
 from quorate.home.config import home_folder
 from quorate.model.demands import THIN_POOL, ProofMethod
 from quorate.model.protocols import awaits_upgrade
-from quorate.verify.methods import CHECK
+from quorate.verify.methods import CHECK, uses_check
 from snakemake_executor_plugin_quorate.metadata import METADATA_SCRIPT, write_metadata_script
 from snakemake_executor_plugin_quorate.records import STATE_DIRECTORY, Records
 from snakemake_executor_plugin_quorate.settings import ExecutorSettings
@@ -291,14 +291,14 @@ class Runner:
         while not self.stopping.is_set():
             left_micro, others = self._find_rest()
             draft, quote = self.quote(step)
-            most_micro = compute_most_micro(Fitted(draft, quote)) if draft.proof.is_check else quote.escrow_micro
+            most_micro = compute_most_micro(Fitted(draft, quote)) if uses_check(draft.proof) else quote.escrow_micro
             if most_micro <= left_micro and not (others and draft.hold == "shrunk"):
                 return limit_price(draft, most_micro), most_micro
             if not others:
                 rest_micro = max(1, math.floor(left_micro))
                 if quote.escrow_micro > left_micro:
                     draft, quote = self._quote_with_rest(step, rest_micro)
-                return limit_price(draft, rest_micro), rest_micro if draft.proof.is_check else quote.escrow_micro
+                return limit_price(draft, rest_micro), rest_micro if uses_check(draft.proof) else quote.escrow_micro
             self._say(WAITS_FOR_CREDITS)
             while self._find_rest()[1] >= others and not self.stopping.wait(POLL_S):
                 pass

@@ -24,7 +24,7 @@ INTERNAL_NAMES = {
     f"quorate.{module}.{name}"
     for module, names in {
         "client.batches": "old_copies",
-        "client.batches.records": "Batch",
+        "client.batches.records": "Batch is_copy",
         "client.batches.terms": "compute_most_micro describe_awaited describe_odds describe_outvoted describe_readers"
         " limit_price",
         "client.drafting.defaults": "Fitted",
@@ -33,10 +33,9 @@ INTERNAL_NAMES = {
         "client.results.remarks": "Remark find_remarks",
         "home.config": "home_folder",
         "model.demands": "ProofMethod THIN_POOL",
-        "model.job_listing": "is_copy",
         "model.protocols": "awaits_upgrade",
-        "verify.methods": "CHECK",
-        "verify.methods.confirm": "COPIES_MIN",
+        "verify.check.requirements": "COPIES_MIN",
+        "verify.methods": "CHECK uses_check",
     }.items()
     for name in names.split()
 }

@@ -34,7 +34,7 @@ from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import AMOUNT_MAX, ROUNDS_MAX, Digest, Fuel, MicroCredits, Millis
 from quorate.privacy.tier import Tier
 from quorate.privacy.tiers import in_hardware, tier_named
-from quorate.verify.methods import DEFAULT_FOR_ONE, choose_proof, method_of
+from quorate.verify.methods import DEFAULT_FOR_ONE, choose_proof, method_of, uses_check
 
 if TYPE_CHECKING:
     from quorate.execute.models.split.worker_messages import TailNeeds
@@ -397,7 +397,7 @@ class Draft:
         """
         if self.slot_wait:  # ignored, so that idempotency keys from 0.6.0 and earlier still match
             return self.without_slot_wait().fingerprint
-        if self.usual_proof and self.usual_proof.is_check:  # stored keys and maps have the default of release 0.8.0
+        if self.usual_proof and uses_check(self.usual_proof):  # stored keys and maps have the default of release 0.8.0
             former = FORMER_VOTE if "proof" in self.left_open else choose_proof(DEFAULT_FOR_ONE)
             proof = former if self.proof == self.usual_proof else self.proof
             return replace(self, proof=proof, usual_proof=former).fingerprint
@@ -422,7 +422,7 @@ class Draft:
         )  # they follow the offers, which may have changed by the next submission
         if not self.local_files:  # earlier releases have stored fingerprints without this field
             del rest["local_files"]
-        if "proof" in rest and self.proof.is_check:  # release 0.8.0 named it as so many unchecked copies
+        if "proof" in rest and uses_check(self.proof):  # release 0.8.0 named it as so many unchecked copies
             rest |= {
                 "proof": msgspec.structs.replace(self.proof, method="trust", replicas=1, one_in=1),
                 "copies": self.proof.replicas,

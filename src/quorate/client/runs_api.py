@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import re
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import ExitStack, suppress
 from http import HTTPStatus
@@ -230,11 +229,7 @@ def _skips_missing(form: Form) -> bool:
 
 
 async def _fit_draft(client: Client, draft: Draft) -> Draft:
-    try:
-        fitted, found = await client.fit(draft)
-    except errors.CohortTooLarge as error:
-        error.fix = re.sub(r"--(proof|replication) ", r"-F \1=", error.fix)
-        raise
+    fitted, found = await client.fit(draft)
     if found.error:
         fix = "run quorate quote to see who was left out, and why"
         if found.needed_micro:

@@ -15,7 +15,7 @@ from quorate.crypto.digests import digest, xof
 from quorate.errors import CohortTooLarge
 from quorate.model.agreement import Agreement, Roster, RosterEntry
 from quorate.model.units import ROUNDS_MAX, Digest, NodeId
-from quorate.verify.methods import method_of
+from quorate.verify.methods import method_of, uses_check
 
 PICK_BYTES = 32  # the pseudorandom bytes that are used to draw one provider
 
@@ -95,7 +95,7 @@ def reserves_for(roster: Roster, replicas: int, rounds: int) -> int:
 def list_members(order: Sequence[RosterEntry], terms: Agreement) -> tuple[NodeId, ...]:
     """Return the providers that may be assigned the job, and for which the client encrypts its input key: those of all
     rounds and the reserves, or for a check every provider that can be asked."""
-    if terms.proof.is_check:
+    if uses_check(terms.proof):
         return tuple(entry.provider for entry in order if entry.can_be_asked)
     count = terms.rounds * method_of(terms.proof).places + terms.reserves
     return tuple(entry.provider for entry in candidates(order, ())[:count])

@@ -31,7 +31,7 @@ from quorate.model.signing.identity import POST_QUANTUM
 from quorate.model.units import MIB, ROUNDS_MAX, Digest, Millis
 from quorate.privacy.sealed_programs import require_sealable
 from quorate.privacy.tiers import tier_of
-from quorate.verify.methods import method_of
+from quorate.verify.methods import method_of, uses_check
 
 JobCheck = Callable[[Job, Genesis, Millis], None]
 
@@ -206,7 +206,7 @@ def require_compatible_options(core: JobCore) -> None:
             field=field,
             fix="pass --privacy enclave",
         )
-    if THIN_POOL in core.demands.allow and not core.proof.is_check and method_of(core.proof).is_bought:
+    if THIN_POOL in core.demands.allow and not uses_check(core.proof) and method_of(core.proof).is_bought:
         raise ContradictoryOptions(
             f"{THIN_POOL} is a rule of the proof method confirm, but this job has {core.proof.method}",
             field="allow",

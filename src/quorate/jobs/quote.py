@@ -12,6 +12,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from quorate.cohort.check_evidence import CheckTerms
 from quorate.errors import UserError
 from quorate.execute.kinds import kind_of
 from quorate.jobs.admission import require_compatible_options
@@ -58,8 +59,7 @@ from quorate.receipt.trust_assumptions import (
     list_kind_caveats,
 )
 from quorate.verify import methods
-from quorate.verify.check.evidence import CheckTerms
-from quorate.verify.methods import method_of
+from quorate.verify.methods import method_of, uses_check
 
 PROGRAM_SEEN = "Program and arguments are not sealed: the requester's node and every assigned provider can read them."
 PLAN_SEEN = "The plan is not sealed: the requester's node and every assigned provider can read its public numbers."
@@ -134,7 +134,7 @@ def build_quote(
     if isinstance(found, NoMatch):
         return _build_unpriced_quote(found, common)
     terms = found.agreement
-    if terms.proof.is_check and tier_of(core).wraps_keys:
+    if uses_check(terms.proof) and tier_of(core).wraps_keys:
         first, *others = common["who_sees"]
         readers = _describe_check_readers(core, len({entry.operator for entry in entries}))
         common["who_sees"] = (first, readers, *others)
@@ -151,7 +151,7 @@ def build_quote(
     spend = spend_at_most(terms)
     places = method_of(terms.proof).places
     most = min(most, places * terms.price_max_micro)
-    if terms.proof.is_check:  # a dispute pays a majority
+    if uses_check(terms.proof):  # a dispute pays a majority
         agreeing = min(count_affordable_places(terms, core.budget_micro), CheckTerms.of(core, found.roster).enough)
         most = run_most = most + (agreeing - places) * terms.price_max_micro
     return Quote(

@@ -7,6 +7,7 @@ from math import ceil, isinf
 
 from msgspec.structs import replace
 
+from quorate.cohort.check_evidence import CheckTerms
 from quorate.cohort.selection import operators
 from quorate.market.matching import Match
 from quorate.market.slot_waits import (
@@ -21,11 +22,10 @@ from quorate.model.job import JobCore
 from quorate.model.responses.views import Risk
 from quorate.privacy.tiers import tier_of
 from quorate.verify import collusion_odds
-from quorate.verify.check.evidence import CheckTerms
 from quorate.verify.check.odds import CERTAIN_PPB, compute_odds, count_colluders
 from quorate.verify.check.user_checks import DISTRUST_CHECKS
 from quorate.verify.collusion_odds import Odds, compute_worst_wrong_ppb, panel_odds
-from quorate.verify.methods import method_of
+from quorate.verify.methods import method_of, uses_check
 
 ONLY_IDLE_SELL = "Only providers with free slots sell in this mode, so on a busy network colluders can get every place."
 BATCHES_PREFER_IDLE = "These odds are for one job. In a batch, a provider that answers sooner gets more of the jobs."
@@ -46,7 +46,7 @@ def estimate_risk(core: JobCore, found: Match, colluders_per_mille: int) -> Risk
     thousandths.
     """
     proof = found.agreement.proof
-    if proof.is_check:
+    if uses_check(proof):
         return _estimate_check_risk(core, found, colluders_per_mille)
     rounds = found.agreement.rounds
     pool = operators(found.roster)

@@ -17,6 +17,7 @@ from typing import TypeAlias
 
 import msgspec
 
+from quorate.cohort.check_evidence import CheckTerms
 from quorate.cohort.selection import agreed_order, draw_seed, list_members
 from quorate.crypto.digests import body_digest, digest
 from quorate.errors import PeerError
@@ -29,9 +30,8 @@ from quorate.model.offer import Prices
 from quorate.model.serialization.codec import V, decode
 from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import Digest, NodeId
-from quorate.verify.check.evidence import CheckTerms
 from quorate.verify.claims import is_valid_opening
-from quorate.verify.methods import method_of
+from quorate.verify.methods import method_of, uses_check
 
 Verify: TypeAlias = Callable[[Signed], None]
 """Raises BadSignature or another PeerError unless a registered account of this network has signed the statement."""
@@ -70,17 +70,17 @@ class JudgedTerms(msgspec.Struct, frozen=True):
 def build_terms(
     agreement: Agreement,
     agreement_id: Digest,
-    roster: Roster,
+    pool: Roster | CheckTerms,
     prices: Mapping[NodeId, Prices],
     beacon: bytes,
     meter: Meter,
-    check: CheckTerms | msgspec.UnsetType = msgspec.UNSET,
 ) -> JudgedTerms:
     """Draw the providers of a job, and return them with the terms by which their work is judged and paid.
 
-    `roster` lists the candidates, `beacon` is the random value for the draw, and `meter` defines how usage is billed.
+    `pool` lists the candidates, `beacon` is the random value for the draw, and `meter` defines how usage is billed.
     For a check, `prices` may lack the providers that were not asked.
     """
+    roster, check = (pool.roster, pool) if isinstance(pool, CheckTerms) else (pool, msgspec.UNSET)
     order = agreed_order(roster, agreement, draw_seed(agreement_id, beacon))
     members = list_members(order, agreement)
     return JudgedTerms(
@@ -344,7 +344,7 @@ def check_close_shape(terms: JudgedTerms, place: Mapping[NodeId, int], close: Ro
     draw order. `place` maps each member to its position in the draw."""
     members = close.members
     proof = terms.agreement.proof
-    refuse_if(proof.is_check, Status.CLOSE_MALFORMED, "a check has no closing")
+    refuse_if(uses_check(proof), Status.CLOSE_MALFORMED, "a check has no closing")
     where = [place[member] for member in members]
     shaped = len(members) == len(close.commits) > 0 and all(low < high for low, high in pairwise(where))
     refuse_if(not shaped, Status.CLOSE_MALFORMED, "members and commitments, each once, in draw order")

@@ -8,7 +8,7 @@ A ballot is one round's evidence: a *seat* for each commitment, and the *closing
 - With `pays_split_vote`, if no round is accepted, the most common votes of the last split round earn the price.
 - After a Cancel, a signed commitment earns the attempt fee, opened or not (R6), and so does a run that had started.
 - If no round is accepted, a member that reported its usage earns the price of that usage instead (`use_reports`).
-- A check has one round and no closing (`verify.check.evidence`). Its bill for time is capped (`cap_padding`).
+- A check has one round and no closing (`cohort.check_evidence`). Its bill for time is capped (`cap_padding`).
 - The rest goes back to the requester, with its bond.
 
 An accepted round is paid only if its result was delivered. The proof is a DeliveryAck for the ciphertext of an agreeing
@@ -24,6 +24,7 @@ from typing import Literal, NamedTuple
 
 import msgspec
 
+from quorate.cohort.check_evidence import tally_check
 from quorate.crypto.digests import value_digest
 from quorate.ledger.ballots import Ballot, Ballots, JudgedTerms, Seat, Verify, gather_ballots
 from quorate.ledger.rule import BlockContext
@@ -34,7 +35,6 @@ from quorate.model.settlement import CallSettled, Payment, ReputationEvent, Sett
 from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import COHORT_MAX, Digest, MicroCredits, Millis, NodeId
 from quorate.model.verdict import Tally, Verdict
-from quorate.verify.check.evidence import tally_check
 from quorate.verify.claims import needs_check
 from quorate.verify.methods import method_of
 from quorate.verify.split_votes import is_scattered, list_leading_voters, list_split_voters

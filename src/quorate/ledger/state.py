@@ -22,6 +22,7 @@ from typing import Any, Literal, Protocol
 
 import msgspec
 
+from quorate.cohort.check_evidence import CheckTerms
 from quorate.ledger.ballots import Ballots, JudgedTerms
 from quorate.ledger.immutable_map import Table
 from quorate.ledger.status_codes import Status
@@ -47,7 +48,6 @@ from quorate.model.settlement import Settlement
 from quorate.model.signing.identity import KeyBundle
 from quorate.model.units import DAY_MS, Digest, JobId, MicroCredits, NodeId
 from quorate.model.users.key_recovery import NO_KEY_RECORD, KeyRecord
-from quorate.verify.check.evidence import CheckTerms
 
 RETAIN_MS = DAY_MS
 NEVER_MS = 1 << 62

@@ -62,7 +62,7 @@ from quorate.model.signing.identity import POST_QUANTUM, Suite
 from quorate.model.units import ROUNDS_MAX, Digest, JobId, MicroCredits, Millis, NodeId
 from quorate.privacy.tiers import tier_of
 from quorate.verify.check.counting import count_enough
-from quorate.verify.methods import method_of
+from quorate.verify.methods import method_of, uses_check
 
 OPENING_MARGIN_MS = 10_000
 """An offer must be valid for this much longer, so that it has not expired when the escrow opens."""
@@ -154,7 +154,7 @@ class NoMatch(NamedTuple):
 
 def match(request: MatchRequest, listings: Sequence[Listing], scores: Scores) -> Match | NoMatch:
     """Return the terms on which this job can run now, or the reason why it cannot."""
-    if request.job.core.proof.is_check:
+    if uses_check(request.job.core.proof):
         return _match_check(request, listings, scores)
     passed, removed, _ = _filter_offers(request, listings, scores)
     removed[:0] = (
@@ -603,7 +603,7 @@ def _worst_case(request: MatchRequest, tariffs: Sequence[Prices], rounds: int) -
 def _payable(request: MatchRequest, roster: Sequence[Listing]) -> _WorstCase | None:
     """Return the cost with as many rounds as roster and budget allow, or None if the budget does not cover one
     round."""
-    rounds_max = 1 if tier_of(request.job.core).is_joint or request.job.core.proof.is_check else ROUNDS_MAX
+    rounds_max = 1 if tier_of(request.job.core).is_joint or uses_check(request.job.core.proof) else ROUNDS_MAX
     allowed = min(rounds_max, operators(roster) // method_of(request.job.core.proof).places)
     tariffs = _tariffs(roster)
     offered = (_worst_case(request, tariffs, rounds) for rounds in range(allowed, 0, -1))
@@ -651,7 +651,7 @@ def _build_agreement(
     tier = tier_of(request.job.core)
     width, runs = method_of(core.proof).places, method_of(core.proof).runs_in_a_row(terms.rounds)
     term = extend_term_ms(term_ms(core.timeouts, runs, genesis.windows), core, request.protocol, runs, genesis)
-    if core.proof.is_check and waits_for_sleepers(core.timeouts):
+    if uses_check(core.proof) and waits_for_sleepers(core.timeouts):
         term = Millis(max(term, min(SLEEP_MS_MAX, genesis.term_ms_max) - core.timeouts.match_ms - TERM_MARGIN_MS))
     return Agreement(
         network=request.network,
@@ -661,7 +661,9 @@ def _build_agreement(
         roster=remembered_digest(roster),
         proof=method_of(core.proof).agreed(genesis),
         rounds=terms.rounds,
-        reserves=0 if tier.is_joint or core.proof.is_check else min(width, operators(listings) - terms.rounds * width),
+        reserves=0
+        if tier.is_joint or uses_check(core.proof)
+        else min(width, operators(listings) - terms.rounds * width),
         results=tier.results,
         by_neighbourhood=tier.is_joint,
         attested=bool(tier.enclave),

@@ -24,8 +24,8 @@ from quorate.model.serialization.codec import encode
 from quorate.model.transaction import PROVED_INPUT_BYTES_MAX
 from quorate.model.units import COHORT_MAX
 from quorate.privacy.tiers import tier_of
-from quorate.verify.methods import method_of
-from quorate.verify.methods.confirm import COPIES_MIN, find_obstacle
+from quorate.verify.check.requirements import COPIES_MIN, find_obstacle
+from quorate.verify.methods import method_of, uses_check
 
 
 class Misfit(NamedTuple):
@@ -46,7 +46,7 @@ def misfit(core: JobCore, offer: Offer) -> Misfit | None:
 
 def compute_usable_until_ms(offer: Offer, terms: Agreement) -> int:
     """Return until when an escrow with these terms can be opened on the offer. A check may ask sleepers."""
-    return offer.expires_ms + SLEEP_MS_MAX * terms.proof.is_check
+    return offer.expires_ms + SLEEP_MS_MAX * uses_check(terms.proof)
 
 
 def unwanted(demands: Demands, operator: str) -> str:
@@ -96,7 +96,7 @@ def broken_terms(job: Job, terms: Agreement, roster: Roster) -> Misfit | None:
 
 def _find_check_violation(job: Job, terms: Agreement, roster: Roster) -> str:
     """Return why these are not the terms of a check, or of a job that is none, or ""."""
-    if not terms.proof.is_check:
+    if not uses_check(terms.proof):
         return "" if all(entry.can_be_asked for entry in roster.entries) else "the roster has an entry without an offer"
     if what := find_obstacle(job.core):
         return f"a check cannot have {what}"

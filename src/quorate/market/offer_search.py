@@ -22,7 +22,7 @@ from quorate.model.offer import Offer
 from quorate.model.program import FUNCTION
 from quorate.model.units import COHORT_MAX, DIGEST_BYTES, Digest, NodeId
 from quorate.privacy.tiers import tier_of
-from quorate.verify.methods import method_of
+from quorate.verify.methods import method_of, uses_check
 
 ANY = "any"
 """The subject to which every provider responds."""
@@ -155,7 +155,7 @@ class Seats:
     """Counts the occupied positions in one job's roster. Call `take` with the nearest offers first."""
 
     def __init__(self, core: JobCore) -> None:
-        self.count = COHORT_MAX if core.proof.is_check else max(WANTED, MACHINES_MAX * method_of(core.proof).places)
+        self.count = COHORT_MAX if uses_check(core.proof) else max(WANTED, MACHINES_MAX * method_of(core.proof).places)
         self.taken = 0
         self._is_joint = tier_of(core).is_joint
         self._operators: Counter[str] = Counter()

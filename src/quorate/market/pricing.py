@@ -30,7 +30,7 @@ from quorate.model.network import Genesis, Windows
 from quorate.model.offer import PRICED_ROWS, Offer, Prices
 from quorate.model.protocols import rules_among
 from quorate.model.units import AMOUNT_MAX, COHORT_MAX, KIB, MIB, MicroCredits, Millis
-from quorate.verify.methods import method_of
+from quorate.verify.methods import method_of, uses_check
 
 MEGA_FUEL = 10**6
 PADDING_FACTOR, PADDING_FLOOR_MS = 4, 500
@@ -129,7 +129,7 @@ def pays_split_vote(core: JobCore, offers: Iterable[Offer]) -> bool:
 
     A check always must. Its requester gets each result at once, and could have an accomplice contradict the lead.
     """
-    is_voted = core.proof.is_check or (core.program.may_split and method_of(core.proof).places > 1)
+    is_voted = uses_check(core.proof) or (core.program.may_split and method_of(core.proof).places > 1)
     return is_voted and rules_among(offer.protocol for offer in offers).pays_split_votes
 
 

@@ -15,7 +15,7 @@ from quorate.model.program import RUNS_SECOND_ENGINE
 from quorate.model.responses.voting_capacity import OPERATORS_MIN, advise_on_operators
 from quorate.model.sentences.unreachable_advice import UNREACHABLE, out_of_reach
 from quorate.privacy.tiers import tier_of
-from quorate.verify.methods import method_of
+from quorate.verify.methods import method_of, uses_check
 
 FEWER_OPERATORS = "add operators, ask for fewer replicas, or choose the proof trust for one run that nobody checks"
 NO_PROVER = "no provider sells proof stark"
@@ -105,7 +105,7 @@ def _describe_cause(core: JobCore, found: int, listings: Sequence[Listing]) -> t
     if tier_of(core).is_joint:
         fix = "name or invite other operators; quorate network members lists them"
         return f"the job needs operators of {width} neighbourhoods, but only {found} can run it{among}", fix
-    fix = FEWER_OPERATORS if proof.is_check and found else ""
+    fix = FEWER_OPERATORS if uses_check(proof) and found else ""
     return f"{what} independent operators, but only {found} can run this job{among}", fix
 
 

@@ -15,7 +15,7 @@ from quorate.model.job import JobCore
 from quorate.model.network import Genesis
 from quorate.model.units import DAY_MS, ROUNDS_MAX, Millis
 from quorate.privacy.tiers import tier_of
-from quorate.verify.methods import method_of
+from quorate.verify.methods import method_of, uses_check
 
 TRANSFER_MS = 300_000
 """The time for a transfer of small files, without any wait for a slot."""
@@ -84,7 +84,7 @@ def caps_substitutes(core: JobCore) -> bool:
     is_firm = core.buy is None or core.buy.hold.kind == FIRM.kind
     has_spare_members = not (core.is_drawn_by_ledger or tier_of(core).is_joint)
     method = method_of(core.proof)
-    is_vote = method.places > 1 and not method.may_reexecute and not core.proof.is_check
+    is_vote = method.places > 1 and not method.may_reexecute and not uses_check(core.proof)
     return is_vote and is_firm and has_spare_members and keeps_waiting_members(core.timeouts)
 
 

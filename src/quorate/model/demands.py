@@ -73,6 +73,8 @@ CLIENT_WORDS = (CUT_TEXT, RAY, DATA_RANGE, UNSENT_STATE, *SCRIPT_WORDS)
 MEASUREMENTS_MAX = 16
 SIMULATED = "sim-"
 """The prefix of the names of simulated components."""
+METHOD_PROTOCOLS = {"confirm": CHECK_PROTOCOL}
+"""The first protocol of each proof method that was added later."""
 WAIT_PROTOCOL = 14
 """The first protocol in which the wait for a slot has a limit of its own."""
 
@@ -107,13 +109,8 @@ class Proof(Part, frozen=True):
             )
 
     @property
-    def is_check(self) -> bool:
-        """Whether one operator delivers first, and others are asked in an order that is drawn only then."""
-        return self.method == "confirm"
-
-    @property
     def first_protocol(self) -> int:
-        return CHECK_PROTOCOL if self.is_check else OLDEST
+        return METHOD_PROTOCOLS.get(self.method, OLDEST)
 
 
 class Timeouts(Part, frozen=True):

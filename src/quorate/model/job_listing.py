@@ -23,10 +23,6 @@ def compute_list_position(time_ms: int, job: bytes) -> bytes:
     return (time_ms.to_bytes(6) + job[:SHORT_BYTES]).translate(BACKWARDS)
 
 
-def is_copy(name: str, proof: str) -> bool:
-    return name.endswith(COPY_MARK) and proof == "trust"
-
-
 def checked_name(name: str, field: str = "name") -> str:
     if len(name) > NAME_CHARACTERS_MAX or not name.isprintable():
         limit = f"{NAME_CHARACTERS_MAX} printable characters"

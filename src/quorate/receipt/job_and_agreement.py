@@ -32,7 +32,7 @@ from quorate.receipt.channel import check_opening
 from quorate.receipt.contract_call import check_panel
 from quorate.receipt.events import verify_event_inclusion
 from quorate.receipt.parsed_receipt import ParsedReceipt, StepFailed, body_of, require, short
-from quorate.verify.methods import method_of
+from quorate.verify.methods import method_of, uses_check
 
 
 def check_form(parsed: ParsedReceipt) -> str:
@@ -282,7 +282,7 @@ def _check_later_keys(parsed: ParsedReceipt, proven: Proven, pinned: Checkpoint 
 
 def _check_second_draw(parsed: ParsedReceipt, proven: Proven, pinned: Checkpoint | None) -> None:
     """Check that the ledger drew the order of this job's confirmers. Raises StepFailed or PeerError."""
-    require(parsed.agreement.proof.is_check, "the receipt has a draw of confirmers, but its proof method has none")
+    require(uses_check(parsed.agreement.proof), "the receipt has a draw of confirmers, but its proof method has none")
     verify_inclusion(parsed, proven, pinned)
     drawn = decode(proven.event, ConfirmersDrawn)
     named = (drawn.network, drawn.agreement)

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from quorate.cohort.check_evidence import CheckTerms
 from quorate.crypto.batch import Verifier
 from quorate.crypto.checkpoints import ValidatorHistory
 from quorate.crypto.digests import body_digest, value_digest
@@ -36,7 +37,7 @@ from quorate.model.signing.signed_statements import Proven, Signed
 from quorate.model.units import Digest, JobId, NodeId
 from quorate.model.users.key_recovery import KeysReplaced
 from quorate.privacy.enclave_evidence import verified
-from quorate.verify.check.evidence import CheckTerms
+from quorate.verify.methods import uses_check
 
 if TYPE_CHECKING:
     from quorate.attestation.policy import Measured
@@ -140,7 +141,7 @@ class ParsedReceipt:
     @cached_property
     def check(self) -> CheckTerms | msgspec.UnsetType:
         """The pool and the second draw of a job with the proof `confirm`."""
-        if not self.agreement.proof.is_check:
+        if not uses_check(self.agreement.proof):
             return msgspec.UNSET
         proven = self.receipt.confirmers
         return CheckTerms.of(
@@ -158,11 +159,10 @@ class ParsedReceipt:
             return build_terms(
                 self.agreement,
                 self.agreement_id,
-                self.receipt.roster,
+                self.check or self.receipt.roster,
                 prices,
                 self.beacon,
                 meter_of(self.job),
-                self.check,
             )
         except KeyError as missing:
             raise StepFailed(f"the offer of drawn member {short(missing.args[0])} is not in the receipt") from None

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from quorate.cohort.check_evidence import CheckTerms
 from quorate.crypto.checkpoints import last_era, tolerance, trust_of
 from quorate.execute.kinds import kind_of
 from quorate.model.demands import OWN_SEQUENCER
@@ -22,7 +23,6 @@ from quorate.privacy.tiers import tier_of
 from quorate.receipt.enclaves import describe_enclave_roots
 from quorate.receipt.mpc_session import describe_session
 from quorate.receipt.parsed_receipt import ParsedReceipt, short
-from quorate.verify.check.evidence import CheckTerms
 from quorate.verify.check.odds import bound_win_ppb, count_colluders
 from quorate.verify.methods import method_of
 

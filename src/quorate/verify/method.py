@@ -40,6 +40,8 @@ class Method:
     """Whether a claim counts only with a proof of its run. Proving has its own timeout and price."""
     penalty: ClassVar[str] = ""
     """The sentence about the penalty for a wrong result. If it is empty, the privacy tier's sentence applies."""
+    is_check: ClassVar[bool] = False
+    """Whether the node asks members one after another, in place of rounds (`jobs/requester/checks.py`)."""
     is_compared: ClassVar[bool] = True
     """Whether anybody may run the job again to check it, so that it must give the same bytes."""
     is_bought: ClassVar[bool] = True

@@ -52,7 +52,7 @@ async def test_too_few_operators_stop_a_run_and_the_fix_works(http: httpx2.Async
     del sent["data"]["proof"]
     refused = (await http.post(RUNS, **sent)).json()
     assert refused["title"] == "CohortTooLarge"
-    assert all(fix in refused["fix"] for fix in ("-F replication=2", "-F proof=trust"))
+    assert all(fix in refused["fix"] for fix in ("replication=2", "proof='trust'"))
     sent["data"] |= {"replication": "2", "operators": "operator-1,operator-2", "allow": "thin-pool"}
     started = (await http.post(RUNS, **sent)).json()
     result = (await http.get(started["url"])).json()

@@ -21,6 +21,7 @@ from tests.world.simulation.guests import FUEL_USED
 from tests.world.simulation.world import World
 
 from quorate.client.draft import Draft
+from quorate.cohort.check_evidence import order_confirmers
 from quorate.crypto.digests import body_digest, value_digest
 from quorate.ledger.payouts import build_settlement, compute_payments
 from quorate.ledger.rule import BlockContext
@@ -42,7 +43,6 @@ from quorate.model.units import DAY_MS
 from quorate.node.handlers.peer_versions import Releases
 from quorate.receipt.parsed_receipt import ParsedReceipt
 from quorate.receipt.trust_assumptions import trust_list
-from quorate.verify.check.evidence import order_confirmers
 from quorate.verify.claims import commit_digest
 
 Lies = dict[str, Callable[[bytes], bytes | None]]

@@ -15,6 +15,7 @@ from quorate.client.batches.old_copies import Claim, CopiedRun, Standing, Stop, 
 from quorate.client.batches.records import BatchRun, Copies, CopyTerms, open_batch
 from quorate.client.drafting.defaults import TRUST
 from quorate.crypto.digests import digest
+from quorate.verify.methods import uses_check
 
 PAIR = Standing(Copies(2))
 TABLES = """
@@ -95,4 +96,4 @@ def test_running_copies_finish_and_only_undecided_runs_lose_their_jobs(tmp_path,
     assert old_copies.convert(batch)
     assert list_jobs() == [("done", "job-b"), ("waiting", ""), ("waiting", "job-e")]
     assert (batch.read_payments(), old_copies.has_copies(batch)) == ({"job-f": 7}, False)
-    assert batch.read_order().proof.is_check
+    assert uses_check(batch.read_order().proof)

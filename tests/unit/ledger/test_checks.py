@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 from tests.support.ledger.ledger_world import Deal, World
 
+from quorate.cohort.check_evidence import order_confirmers
 from quorate.ledger.sleepers import is_asleep
 from quorate.market.pricing import Usage, cap_padding, place_micro
 from quorate.model.agreement import NO_OFFER, EscrowOpened
@@ -15,7 +16,6 @@ from quorate.model.demands import Proof
 from quorate.model.serialization.codec import decode
 from quorate.model.transaction import Settle
 from quorate.model.units import HOUR_MS
-from quorate.verify.check.evidence import order_confirmers
 
 CONFIRM = Proof("confirm", 3, 0, 1)
 

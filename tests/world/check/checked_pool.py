@@ -24,13 +24,13 @@ from tests.world.simulation.guests import Guests, output
 from tests.world.simulation.town import Town
 from tests.world.simulation.world import World, play
 
+from quorate.cohort.check_evidence import list_operators
 from quorate.execute.engine import Execution, Task
 from quorate.jobs.requester.check_state import read_check
 from quorate.jobs.requester.state import JobState
 from quorate.model.claim import Commit
 from quorate.model.runs.trap import RunStatus
 from quorate.model.serialization.codec import decode
-from quorate.verify.check.evidence import list_operators
 from quorate.verify.check.odds import compute_odds
 
 STRATEGIES = {

@@ -399,3 +399,18 @@ def print_batches(batches: Sequence[BatchProgress]) -> None:
         for progress in batches
     ]
     render.say_table(("batch", "name", "age", "runs", "credits"), rows)
+
+
+def find_agreed_copy(batch: Batch) -> str:
+    """Return the job with the result of a single run that release 0.8.0 has begun with copies, or "" for any other
+    batch. Raises the run's error if it has no result."""
+    if batch.read_order().kind.name != "JOB":
+        return ""
+    progress = read_progress(batch)
+    (run,) = batch.list_runs()
+    if run.job and run.state in ("done", "failed"):
+        return run.job
+    if progress.is_over and (error := find_error(batch, progress)):
+        raise error
+    fix = f"wait for it with quorate status {batch.id} --watch"
+    raise errors.NotFinished("the result is not confirmed yet", field="job", fix=fix)

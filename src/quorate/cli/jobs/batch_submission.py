@@ -55,7 +55,7 @@ from quorate.market.amount_formatting import in_credits
 from quorate.model.runs.step_array import ELEMENTS_FOLDER
 from quorate.model.units import MicroCredits
 from quorate.scripts.settings.user_variables import list_user_variables
-from quorate.verify.methods import OWN, VOTE
+from quorate.verify.methods import OWN, uses_check
 
 LOW_BALANCE = "your balance is below the highest price of one run, so one job runs at a time, with less fuel"
 STAYS_HERE = "the segments run on your own node, where nobody checks them; --away begins a chain at providers"
@@ -261,7 +261,7 @@ def draft_first_job(draft: Draft, options: JobOptions, earlier: Batch | None) ->
     first = start_chain(draft, options.checkpoint_exit_code)
     if earlier and (chain := earlier.read_progress().chain) and chain.done:
         order = earlier.read_order()
-        return first if order.operators_min and order.proof.method == VOTE else with_proof(first, order.proof)
+        return first if order.has_former_vote else with_proof(first, order.proof)
     return first
 
 
@@ -346,7 +346,7 @@ def quote_batch(
         render.say_json(msgspec.structs.asdict(quote) | totals | image_as_data(drafts.image))
         return 0
     render.say_field("batch", f"{render.plural(count, 'run')}, at most {in_credits(most_micro, rough=True)} together")
-    each = f"at most {in_credits(run_most_micro)}" if draft.proof.is_check else run_summary.price_line(quote)
+    each = f"at most {in_credits(run_most_micro)}" if uses_check(draft.proof) else run_summary.price_line(quote)
     render.say_field("each", each)
     sentences = filter(None, (*quote.who_sees, describe_readers(quote, draft)))
     render.say_field("who sees", " ".join(sentence.removesuffix(".") + "." for sentence in sentences))

@@ -58,7 +58,7 @@ from quorate.model.units import MicroCredits
 from quorate.scripts.job_files import placed
 from quorate.scripts.request import RunRequest
 from quorate.scripts.steps.job_step import is_step
-from quorate.verify.methods import CHECK, VOTE, choose_proof
+from quorate.verify.methods import CHECK, VOTE, choose_proof, uses_check
 
 FORMER_COPIES = 2
 
@@ -197,7 +197,7 @@ def draft_each(
         require_consent(asked, runs, is_script=is_script)
 
     drafts = FileDrafts(runs, request, builder, template, partial(draft_request, options, budget_micro=options.budget))
-    if template.proof.is_check:
+    if uses_check(template.proof):
         drafts.identity = drafts.identify(_with_former_proof(template, options))
     if options.checkpoint_exit_code is not None:
         drafts.identity = identify_chain(template, words, list_typed(options))
@@ -238,7 +238,7 @@ def _announce(drafts: FileDrafts, count: int, output: OutputOptions, first: Fitt
         most_micro = template.budget_micro if template.hold == "named" else count * each_micro
         line += f"; at most {in_credits(most_micro)} together"
     render.note_field("each", line)
-    if first.draft.proof.is_check and (odds := describe_odds(first.quote, first.draft)):
+    if uses_check(first.draft.proof) and (odds := describe_odds(first.quote, first.draft)):
         render.note_field("odds", odds)
 
 

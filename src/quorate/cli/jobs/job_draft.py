@@ -43,7 +43,7 @@ from quorate.publishing.saved_command import SavedCommand
 from quorate.scripts.named_limits import require_amount, require_amounts, require_milliseconds
 from quorate.scripts.steps.job_step import is_step
 from quorate.verify.check.counting import COPIES
-from quorate.verify.methods import CHECK, OWN, VOTE, choose_proof, method_named
+from quorate.verify.methods import CHECK, OWN, VOTE, choose_proof, method_named, uses_check
 
 STANDARD_INPUT = Path("-")
 
@@ -364,7 +364,7 @@ def _set_proof(builder: Builder, options: JobOptions, has_model: bool = False) -
         error.field = error.field.replace("_", "-")
         raise
     builder.replication(options.replication or proof.replicas)
-    if options.proof or not proof.is_check:  # otherwise the builder decides whether a check can serve this job
+    if options.proof or not uses_check(proof):  # otherwise the builder decides whether a check can serve this job
         builder.proof(proof.method, threshold=proof.threshold, one_in=options.one_in)
 
 

@@ -17,8 +17,9 @@ from msgspec.structs import replace
 from quorate.api.endpoints import admission
 from quorate.cli import products
 from quorate.cli.terminal import foreground, render
-from quorate.errors import InvalidField, NotFinished, UnknownJob
-from quorate.model.job_listing import COPY_MARK, is_copy
+from quorate.client.batches.records import is_copy
+from quorate.errors import InvalidField, UnknownJob
+from quorate.model.job_listing import COPY_MARK
 from quorate.privacy.tiers import tier_in_view
 
 if TYPE_CHECKING:
@@ -88,23 +89,6 @@ def batch_named(job: str | None) -> Batch | None:
         return find_batch(origin.chain) if origin else None
 
     return foreground.with_client(find)
-
-
-def find_agreed_copy(batch: Batch) -> str:
-    """Return the job with the result of a single run that release 0.8.0 has begun with copies, or "" for any other
-    batch. Raises the run's error if it has no result."""
-    if batch.read_order().kind.name != "JOB":
-        return ""
-    from quorate.cli.jobs import batch_commands  # slow import
-
-    progress = batch_commands.read_progress(batch)
-    (run,) = batch.list_runs()
-    if run.job and run.state in ("done", "failed"):
-        return run.job
-    if progress.is_over and (error := batch_commands.find_error(batch, progress)):
-        raise error
-    fix = f"wait for it with quorate status {batch.id} --watch"
-    raise NotFinished("the result is not confirmed yet", field="job", fix=fix)
 
 
 def warn_of_copy(view: JobView) -> None:

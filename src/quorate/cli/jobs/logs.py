@@ -13,7 +13,6 @@ from quorate.cli.jobs.job_ids import (
     JobArgument,
     OfPrivacy,
     batch_named,
-    find_agreed_copy,
     job_named,
     warn_of_copy,
     with_sender,
@@ -69,7 +68,11 @@ def logs(
         from quorate.cli.jobs.chain_logs import show_logs
 
         return show_logs(batch, follow=follow, is_json=output.json)
-    agreed = find_agreed_copy(batch) if batch else ""
+    agreed = ""
+    if batch:
+        from quorate.cli.jobs.batch_commands import find_agreed_copy  # slow import
+
+        agreed = find_agreed_copy(batch)
     job = agreed or job
 
     async def work(client: Client) -> int:

@@ -14,7 +14,6 @@ from quorate.cli.jobs.job_ids import (
     JobArgument,
     OfPrivacy,
     batch_named,
-    find_agreed_copy,
     job_named,
     warn_of_copy,
     with_sender,
@@ -133,11 +132,12 @@ def result(
             raise errors.ContradictoryOptions(message, field="job", fix="omit that option")
         return following.save_result(ticket, result_options.out, is_json=output.json)
     batch = batch_named(job) if job or not (sealed or privacy) else None
-    if batch and (agreed := find_agreed_copy(batch)):
-        job = agreed
-    elif batch:
+    if batch:
         from quorate.cli.jobs import batch_commands
 
+        if agreed := batch_commands.find_agreed_copy(batch):
+            job, batch = agreed, None
+    if batch:
         if batch.read_order().checkpoint_exit_code:
             from quorate.cli.jobs.chain_results import show_result
 

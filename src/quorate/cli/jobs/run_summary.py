@@ -27,7 +27,7 @@ from quorate.model.runs.workspace import PACKAGES, RUN_INPUT, RunInput
 from quorate.model.serialization.codec import decode
 from quorate.model.shares.mpc_session import TWO_CAN_READ
 from quorate.privacy.tiers import tier_in_view
-from quorate.verify.methods import method_named, method_of
+from quorate.verify.methods import method_named, method_of, uses_check
 
 if TYPE_CHECKING:
     from quorate.client.draft import Draft
@@ -101,7 +101,7 @@ def announce(draft: Draft, quote: Quote) -> None:
         render.note(draft.tier.words.warning)
     render.note_field("sealed" if draft.private else "public", sent_line(draft, seals_program=quote.seals_program))
     pool = len({offer.operator for offer in quote.offers})
-    if draft.private and draft.proof.is_check and pool > draft.proof.replicas:
+    if draft.private and uses_check(draft.proof) and pool > draft.proof.replicas:
         further = f"up to all {pool} in a dispute, or if some are away"
         render.note_field("", further if draft.demands.operators else f"{further}; --operators limits them")
     if quote.bond_fees_micro:
@@ -172,7 +172,7 @@ def sent_line(draft: Draft, *, seals_program: bool = False) -> str:
     replicas = draft.proof.replicas
     places = method_of(draft.proof).places
     count = f"{replicas} or {places}" if places > replicas else str(replicas)
-    members = "operators" if draft.proof.is_check else "providers"
+    members = "operators" if uses_check(draft.proof) else "providers"
     providers = "the provider that runs it" if places == 1 else f"the {count} {members} that run it"
     program = f"{_name_program(draft)}, " if seals_program and draft.model is None else ""  # a model has its own line
     line = f"{program}{_contents(draft)}{_data_sets(draft)}; {draft.tier.words.note.format(providers=providers)}"
@@ -180,7 +180,7 @@ def sent_line(draft: Draft, *, seals_program: bool = False) -> str:
         return f"{line}, and the proof shows them"
     if draft.seeks_quorum and replicas < SMALL_QUORUM.replicas:
         return f"{line}; the other providers run another engine, so these {replicas} must agree"
-    if draft.seeks_quorum and replicas < QUORUM.replicas and not draft.proof.is_check:
+    if draft.seeks_quorum and replicas < QUORUM.replicas and not uses_check(draft.proof):
         return f"{line}; only {replicas} providers fit, so all {replicas} must agree"
     return line
 

@@ -29,7 +29,9 @@ from quorate.files.file_formatting import some
 from quorate.files.private import lack_of_room, make_private_folder
 from quorate.home.config import home_folder
 from quorate.model.demands import Proof
+from quorate.model.job_listing import COPY_MARK
 from quorate.model.units import HOUR_MS, MIB
+from quorate.verify.methods import method_named
 
 if TYPE_CHECKING:
     import sqlite3
@@ -86,6 +88,11 @@ class BatchKind(Enum):
         return self not in (BatchKind.CALLS, BatchKind.CHAIN, BatchKind.JOB)
 
 
+def is_copy(name: str, proof: str) -> bool:
+    """Return whether a job is one of the unchecked copies with which release 0.8.0 confirmed a run."""
+    return name.endswith(COPY_MARK) and not method_named(proof).is_compared
+
+
 class Copies(msgspec.Struct, frozen=True):
     copies: int
 
@@ -136,6 +143,11 @@ class BatchOrder(msgspec.Struct, frozen=True, kw_only=True):
     """Whether 0.8.0 or an earlier release has stored the order. Those had other rules for entry points and losses."""
     code: str = ""
     """The `code` of the runs' drafts. Chains go on without the user's files, from which it follows."""
+
+    @property
+    def has_former_vote(self) -> bool:
+        """Whether release 0.8.0 or an earlier one has begun the batch with a vote."""
+        return bool(self.operators_min) and "threshold" in method_named(self.proof.method).options
 
     @property
     def kind(self) -> BatchKind:

@@ -7,6 +7,7 @@ import dataclasses
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted
 from quorate.model.responses.views import JobView, Quote
+from quorate.verify.methods import uses_check
 
 SEGMENTS_DEFAULT = 10
 """Without a budget, a chain may cost as much as this many segments that use all of their limits."""
@@ -22,7 +23,7 @@ def compute_most_micro(fitted: Fitted) -> int:
     """Return the most that this job can cost. For a check, that holds only for the draft from `limit_price`."""
     draft, quote = fitted
     quoted_micro = quote.most_micro + quote.attempts_micro + quote.bond_fees_micro
-    if not draft.proof.is_check:
+    if not uses_check(draft.proof):
         return quoted_micro
     return min(draft.budget_micro + draft.spare_micro, max(1, CHECK_MARGIN * quoted_micro))
 
@@ -36,7 +37,7 @@ def limit_price(draft: Draft, most_micro: int) -> Draft:
 
     This changes only the spare, which may become negative, because the budget is a part of the draft's fingerprint.
     """
-    return dataclasses.replace(draft, spare_micro=most_micro - draft.budget_micro) if draft.proof.is_check else draft
+    return dataclasses.replace(draft, spare_micro=most_micro - draft.budget_micro) if uses_check(draft.proof) else draft
 
 
 def compute_batch_most_micro(runs: int, run_most_micro: int, *, are_chains: bool = False) -> int:
@@ -49,14 +50,14 @@ def describe_odds(quote: Quote, draft: Draft) -> str:
     """Return the odds of many jobs like this one, or "". Only those of a check cover more than one job."""
     if quote.risk is None or draft.is_here:
         return ""
-    if draft.proof.is_check:
+    if uses_check(draft.proof):
         return quote.risk.sentence
     return f"{quote.risk.sentence} This holds for one job; in many, patient colluders get more chances."
 
 
 def describe_readers(quote: Quote, draft: Draft) -> str:
     """Return how many operators may come to read the input of a check, or "" if no more than its first ones."""
-    if not (draft.proof.is_check and draft.private and quote.risk) or quote.risk.operators <= draft.proof.replicas:
+    if not (uses_check(draft.proof) and draft.private and quote.risk) or quote.risk.operators <= draft.proof.replicas:
         return ""
     further = f"up to all {quote.risk.operators} in a dispute, or if some are away"
     return f"{draft.proof.replicas} operators can read each input, and {further}"

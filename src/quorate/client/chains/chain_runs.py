@@ -14,7 +14,7 @@ from functools import cache
 import msgspec
 
 from quorate import errors
-from quorate.client.batches.records import Batch, BatchKind
+from quorate.client.batches.records import Batch, BatchKind, is_copy
 from quorate.client.batches.terms import REDRAWS_MAX, describe_outvoted
 from quorate.client.blocking import Quorate
 from quorate.client.chains import rules
@@ -35,7 +35,6 @@ from quorate.client.user_text.user_warnings import describe_refutation
 from quorate.crypto.segment_links import tag_input
 from quorate.market.amount_formatting import in_credits
 from quorate.model.demands import Proof
-from quorate.model.job_listing import is_copy
 from quorate.model.job_parts.dataset import DataSet
 from quorate.model.responses.views import JobView
 from quorate.model.runs.output import Output

@@ -53,7 +53,7 @@ from quorate.model.job import JobLimits, demand_on_members
 from quorate.model.job_parts.job_labels import Cause, labels_of
 from quorate.model.job_parts.media_types import is_of_media, require_media
 from quorate.model.job_parts.resources import PLAIN, build_resources
-from quorate.model.program import BYTECODE, CONTAINER, DEPENDENCIES_MAX, GIVEN, TIER_LIMITS, Program
+from quorate.model.program import BYTECODE, DEPENDENCIES_MAX, GIVEN, TIER_LIMITS, Program
 from quorate.model.runs.large_files import LocalFile
 from quorate.model.runs.tensors import TENSORS
 from quorate.model.runs.workspace import RUN_INPUT, RunFile, Workspace
@@ -1094,7 +1094,7 @@ class Builder:
 
 
 def _without_pins(choices: Iterable[tuple[Program, bytes]]) -> list[tuple[Program, bytes]]:
-    plain = ((program, module) for program, module in choices if program.kind == CONTAINER)
+    plain = ((program, module) for program, module in choices if not kind_of(program).has_pins)
     return [(msgspec.structs.replace(program, profile="command"), module) for program, module in plain]
 
 

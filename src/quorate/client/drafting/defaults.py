@@ -13,7 +13,7 @@ from typing import NamedTuple
 import msgspec
 
 from quorate.client.draft import Draft, ResourceLimits
-from quorate.errors import CohortTooLarge
+from quorate.errors import CohortTooLarge, Fix, Options
 from quorate.execute.engine import RELEASED_ENGINE
 from quorate.execute.kinds import kind_of
 from quorate.execute.native.program import lock_of
@@ -31,7 +31,7 @@ from quorate.model.sentences.unreachable_advice import UNREACHABLE, out_of_reach
 from quorate.model.units import AMOUNT_MAX, DAY_MS, HOUR_MS, KIB, MIB, ROUNDS_MAX, MicroCredits
 from quorate.scripts.named_limits import NamedLimits
 from quorate.verify.check.counting import COPIES, count_enough
-from quorate.verify.methods import method_of
+from quorate.verify.methods import method_of, uses_check
 
 TRUST = Proof(method="trust", replicas=1, threshold=0, one_in=1)
 CONFIRM = Proof(method="confirm", replicas=COPIES, threshold=0, one_in=1)
@@ -136,7 +136,7 @@ def least_demanding(draft: Draft) -> Draft:
     """Return a minimal version of the draft, whose quote lists every provider that could run the job. For a check,
     those include the sleepers, or else the defaults would follow whoever is awake."""
     small = _cap_limits(draft, memory_bytes=1, fuel=1)
-    proof = msgspec.structs.replace(draft.proof, replicas=1) if draft.proof.is_check else TRUST
+    proof = msgspec.structs.replace(draft.proof, replicas=1) if uses_check(draft.proof) else TRUST
     return dataclasses.replace(small, proof=proof, spare_micro=0, budget_micro=MicroCredits(AMOUNT_MAX))
 
 
@@ -170,16 +170,20 @@ def within_offers(draft: Draft, offers: Sequence[OfferLine], removed: Sequence[s
     if not offers:
         return draft  # the draft's quote will explain why no provider fits
     if draft.seeks_quorum and _is_pair_left(offers, removed):
-        pair = msgspec.structs.replace(CONFIRM, replicas=PAIR.replicas) if draft.proof.is_check else PAIR
+        pair = msgspec.structs.replace(CONFIRM, replicas=PAIR.replicas) if uses_check(draft.proof) else PAIR
         draft = dataclasses.replace(draft, proof=pair)
     elif draft.seeks_quorum:
-        advice = advise_on_operators(len(offers), _operators(offers))
-        advice += "; or pass --replication 2, which two colluders defeat" if _operators(offers) == PAIR.replicas else ""
-        fix = f"{advice}; or pass --proof trust: nobody checks the result then"
+        fewer = Fix("pass ", Options(replication=PAIR.replicas), ", which two colluders defeat")
+        fixes = (
+            advise_on_operators(len(offers), _operators(offers)),
+            fewer if _operators(offers) == PAIR.replicas else "",
+            Fix("pass ", Options(proof="trust"), ": nobody checks the result then"),
+        )
+        fix = Fix.join("; or ", fixes)
         away = out_of_reach(sum(line.startswith(f"rule {UNREACHABLE} ") for line in removed))
         vote = usual_quorum(_operators(offers), f"the job{away}", fix)
-        draft = dataclasses.replace(draft, proof=CONFIRM if draft.proof.is_check else vote)
-    if draft.proof.is_check and draft.hold != "named":
+        draft = dataclasses.replace(draft, proof=CONFIRM if uses_check(draft.proof) else vote)
+    if uses_check(draft.proof) and draft.hold != "named":
         copies = draft.proof.replicas
         further = max(0, count_enough(_operators(offers), copies) - copies)
         draft = dataclasses.replace(draft, spare_micro=draft.budget_micro * further // copies)
@@ -203,7 +207,7 @@ def within_balance(fitted: Fitted, free_micro: int) -> Draft:
     return dataclasses.replace(_cap_limits(draft, fuel=fuel), hold="shrunk") if fuel < draft.limits.fuel else draft
 
 
-def usual_quorum(operators: int, what: str, fix: str) -> Proof:
+def usual_quorum(operators: int, what: str, fix: str | Fix) -> Proof:
     """Return a quorum of three of four, or three of three if there are only three operators. With fewer, raise
     CohortTooLarge, because only the user may decide to trust a single provider."""
     if operators >= SMALL_QUORUM.replicas:

@@ -34,7 +34,7 @@ def unprovable(what: str, fix: str = "choose --proof confirm") -> NotProvable:
 
 
 def _suits_check(rest: Mapping[str, Any]) -> bool:
-    """Return whether a job with these fields can have the proof `confirm` (`verify.methods.confirm.find_obstacle`)."""
+    """Return whether a job with these fields can have the proof `confirm` (`verify.check.requirements`)."""
     return not (rest.get("privacy") or rest.get("buy") or ("demands" in rest and rest["demands"].bond_micro))
 
 

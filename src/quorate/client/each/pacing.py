@@ -18,7 +18,7 @@ from quorate.client.each.run_work import ARRAY_FUEL
 from quorate.client.functions.pacer import Pacer
 from quorate.model.demands import Proof
 from quorate.model.units import MicroCredits
-from quorate.verify.methods import VOTE
+from quorate.verify.methods import uses_check
 
 PRICE_MARGIN = 16
 """A job's share of the budget also limits its fuel, so the share is at least this multiple of the highest price yet."""
@@ -65,7 +65,7 @@ class Pacing:
             left_micro = self.budget_micro - self._spent_micro - held_micro
             share_micro = min(left_micro, max(left_micro // jobs, self._find_least_share_micro()))
             draft = replace(draft, budget_micro=MicroCredits(max(1, share_micro)))
-            if draft.proof.is_check:  # only a named budget gets no spare for a dispute
+            if uses_check(draft.proof):  # only a named budget gets no spare for a dispute
                 draft = replace(draft, hold="named", spare_micro=0)
         fitted = compute.fit(draft)
         if fitted.quote.error == errors.UnaffordableJob.__name__ and self.budget_micro is not None:
@@ -113,7 +113,7 @@ class BatchPacing(Pacing):
         self.is_short_of_credits = fitted.draft.hold == "shrunk"
         left_micro = self._order.most_micro - self._spent_micro - held_micro
         most_micro = compute_most_micro(fitted)
-        if draft.proof.is_check and not held_micro:  # no job will return credits, so it does with a smaller spare
+        if uses_check(draft.proof) and not held_micro:  # no job will return credits, so it does with a smaller spare
             most_micro = min(most_micro, max(left_micro, fitted.quote.escrow_micro))
         fitted = fitted._replace(draft=limit_price(fitted.draft, most_micro))
         if most_micro > left_micro:
@@ -132,7 +132,7 @@ class BatchPacing(Pacing):
         order = self._order
         is_default = "proof" in draft.left_open and "proof" not in order.options
         can_be_checked = not (draft.privacy or draft.buy or draft.demands.bond_micro)
-        if order.operators_min and order.proof.method == VOTE and is_default and can_be_checked:
+        if order.has_former_vote and is_default and can_be_checked:
             return msgspec.structs.replace(CONFIRM, replicas=min(CONFIRM.replicas, order.proof.replicas))
         return order.proof
 

@@ -12,7 +12,7 @@ from quorate.model.demands import Proof
 from quorate.model.responses.monitoring_views import ProviderView
 from quorate.model.responses.views import DISAGREE, JobView, Quote
 from quorate.verify.check.counting import count_enough
-from quorate.verify.methods import CHECK
+from quorate.verify.methods import CHECK, uses_check
 
 QUEUED_PER_SLOT = 0.75
 """How many runs wait for each slot. The draw is random, so with fewer some providers would be idle."""
@@ -28,7 +28,7 @@ LOST_MEMBERS = tuple(kind.__name__ for kind in (errors.TransferTimeout, errors.V
 
 def count_busy_slots(proof: Proof, operators: int) -> float:
     """Return how many slots a job keeps busy, on average. In a large pool, a check's lead runs before all others."""
-    if proof.is_check and count_enough(operators, proof.replicas) > proof.replicas:
+    if uses_check(proof) and count_enough(operators, proof.replicas) > proof.replicas:
         return proof.replicas / 2
     return proof.replicas
 
@@ -57,7 +57,7 @@ class Pacer:
         each = count_busy_slots(self._proof, len(self._operators))
         # A member that has finished or is away takes no slot of the providers that were counted.
         owing = (view.replicas - view.replied - view.away for view in unfinished if not (view.ended or view.awaited))
-        taken = sum(max(0, min(count, each) if self._proof.is_check else count) for count in owing)
+        taken = sum(max(0, min(count, each) if uses_check(self._proof) else count) for count in owing)
         room = max(int((places - taken) // each), JOBS_MIN - len(unfinished))
         return max(0, min(room, JOBS_MAX - len(unfinished)))
 

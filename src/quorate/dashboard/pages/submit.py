@@ -16,7 +16,7 @@ from quorate.errors import InvalidField, PolicyRefused, UnaffordableJob, UserErr
 from quorate.model.responses.views import Quote
 from quorate.model.units import MicroCredits
 from quorate.privacy.tiers import TIERS
-from quorate.verify.methods import METHODS
+from quorate.verify.methods import METHODS, uses_check
 
 NOTHING_YET = Headline("plain", "Choose a program to see its price", "Nothing is paid until you send the job.")
 
@@ -46,7 +46,7 @@ def priced(fitted: Fitted) -> tuple[Headline, dict[str, object]]:
     draft, found = fitted
     return price_headline(draft, _cost(found)), {
         "quote": found,
-        "is_check": draft.proof.is_check,
+        "is_check": uses_check(draft.proof),
         "most": _cost(found),
         "key": secrets.token_hex(16),
     }
@@ -76,7 +76,7 @@ def as_agreed(request: PageRequest, fitted: Fitted) -> Draft:
         text = f"the job's price has risen to {money(_cost(found))}"
         raise UnaffordableJob(text, field="price", limit=money(agreed), fix="get a new quote")
     # The escrow of a check grows in a dispute, up to the quoted price.
-    budget_micro = max(1, found.escrow_micro - found.bond_micro, _cost(found) * draft.proof.is_check)
+    budget_micro = max(1, found.escrow_micro - found.bond_micro, _cost(found) * uses_check(draft.proof))
     return replace(draft, budget_micro=MicroCredits(budget_micro), spare_micro=0)
 
 

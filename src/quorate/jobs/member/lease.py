@@ -77,7 +77,7 @@ from quorate.model.signing.signed_statements import Signed
 from quorate.model.transaction import Equivocation
 from quorate.model.units import Millis
 from quorate.verify.claims import needs_check
-from quorate.verify.methods import method_of
+from quorate.verify.methods import method_of, uses_check
 from quorate.verify.verdicts import count_openings, vote_of
 
 __all__ = [
@@ -169,7 +169,7 @@ def deadline(state: LeaseState) -> Millis | None:
         return _compute_report_deadline(state)
     if state.stage not in BALLOT:
         return None
-    if state.terms.proof.is_check:
+    if uses_check(state.terms.proof):
         return None if state.forced else _compute_use_deadline(state)
     return _compute_voucher_deadline(state) if state.terms.channel else forced_rounds.next_tick_ms(state)
 
@@ -228,7 +228,7 @@ def _on_tick_after_commit(state: LeaseState, event: LeaseTick, now: Millis) -> L
 
     For a job paid through a channel, end the lease instead if the voucher is overdue.
     """
-    if state.terms.proof.is_check:
+    if uses_check(state.terms.proof):
         is_due = not state.forced and now >= _compute_use_deadline(state)
         return (msgspec.structs.replace(state, forced=USE_REPORTED), build_use_report(state)) if is_due else (state, ())
     if not state.terms.channel:
@@ -367,7 +367,7 @@ def _commit(state: LeaseState, event: Ran, now: Millis) -> LeaseStep:
     `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
     """
     use = event.use
-    if use is None and state.terms.proof.is_check:  # the run was too quick to be measured
+    if use is None and uses_check(state.terms.proof):  # the run was too quick to be measured
         run_ms = max(1, now - state.since_ms)
         use = within_time(RunUse(billed_fuel([event.body]), run_ms), state.job.core, run_ms)
     state = _enter_stage(
@@ -399,7 +399,7 @@ def _on_repeated_request(state: LeaseState, event: Received, now: Millis) -> Lea
     if event.sender != state.node:
         return state, ()
     # A member owes a result that the ledger has paid for, even though the lease is done.
-    is_asked = isinstance(value, AskClaim) and state.terms.proof.is_check and state.body is not None
+    is_asked = isinstance(value, AskClaim) and uses_check(state.terms.proof) and state.body is not None
     if is_asked or (isinstance(value, RoundClose) and _is_paid(state)):
         owed = (
             Send(state.node, each, after_save=False) for each in (build_own_claim(state).opening, build_delivery(state))
@@ -483,7 +483,9 @@ def _on_windows_after_commit(state: LeaseState, event: WindowsOpened, now: Milli
 
     `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
     """
-    state, effects = (state, ()) if state.terms.proof.is_check else forced_rounds.on_windows_opened(state, event, now)
+    state, effects = (
+        (state, ()) if uses_check(state.terms.proof) else forced_rounds.on_windows_opened(state, event, now)
+    )
     return state, (*effects, *build_use_report(state))
 
 
@@ -513,7 +515,7 @@ def _on_message_after_commit(state: LeaseState, event: Received, now: Millis) ->
     `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
     """
     value = event.value
-    if state.terms.proof.is_check:
+    if uses_check(state.terms.proof):
         return _on_repeated_request(state, event, now)
     if isinstance(value, RoundClose) and event.sender == state.node:
         return _on_round_closed(state, value, event.evidence, now)

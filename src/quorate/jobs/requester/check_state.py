@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import msgspec
 
+from quorate.cohort.check_evidence import TIMED_OUT, CheckTerms, build_check, tally_check
 from quorate.jobs.decoded_bodies import create_cached_decoder
 from quorate.jobs.requester.state import OVERDUE, JobState, Slot, with_round
 from quorate.jobs.requester.statements import collect_reveals
 from quorate.model.checks import ConfirmersDrawn
 from quorate.verify.check.counting import Check
-from quorate.verify.check.evidence import TIMED_OUT, CheckTerms, build_check, tally_check
 
 _decode_draw = create_cached_decoder(ConfirmersDrawn)
 

@@ -14,6 +14,7 @@ from collections.abc import Callable, Mapping
 
 import msgspec
 
+from quorate.cohort.check_evidence import read_claim
 from quorate.jobs.events import Received, Restarted, TransactionRefused
 from quorate.jobs.requester import check_budget, check_pace, endings, rounds, split_votes
 from quorate.jobs.requester.check_state import list_pending, read_check, read_terms, record_tally
@@ -58,7 +59,6 @@ from quorate.model.effects import Effect, Post, Review, Send
 from quorate.model.runs.trap import RunStatus, common_failure
 from quorate.model.units import Millis, NodeId
 from quorate.verify.check.counting import Check
-from quorate.verify.check.evidence import read_claim
 
 POST_AGAIN_MS = 15_000
 SECOND_MACHINE = "another machine of its operator was faster"

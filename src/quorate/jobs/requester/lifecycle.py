@@ -72,6 +72,7 @@ from quorate.model.signing.signed_statements import Signed
 from quorate.model.transaction import OpenEscrow
 from quorate.model.units import DAY_MS, JobId, Millis
 from quorate.verify.claims import needs_check
+from quorate.verify.methods import uses_check
 
 JobHandler: TypeAlias = Callable[[JobState, JobEvent, Millis], JobStep]
 
@@ -171,7 +172,7 @@ def _on_matched(state: JobState, event: JobEvent, now: Millis) -> JobStep:
         state = replace(state, check=CheckRecord(highest=event.highest, places=terms.proof.replicas))
     offers = f"{len(event.roster.entries)} offers" if event.roster else "the ledger draws the members"
     rounds_text = f"up to {terms.rounds} round(s), {terms.reserves} reserve(s)"
-    rounds_text = "or more in a dispute" if terms.proof.is_check else rounds_text
+    rounds_text = "or more in a dispute" if uses_check(terms.proof) else rounds_text
     return note(state, now, f"matched: {offers}, K={terms.proof.replicas}, {rounds_text}"), _request_funding(state)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
+from quorate.cohort.check_evidence import CheckTerms
 from quorate.ledger.ballots import gather_ballots
 from quorate.ledger.escrows.cohort_draw import draw_confirmers
 from quorate.ledger.escrows.escrow_close import require_open_escrow
@@ -14,7 +15,6 @@ from quorate.ledger.status_codes import Refusal, Status, refuse_if
 from quorate.market.pricing import place_micro, spend_at_most
 from quorate.model.checks import DrawConfirmers, ExtendEscrow
 from quorate.model.units import Digest
-from quorate.verify.check.evidence import CheckTerms
 
 
 def _require_own_check(

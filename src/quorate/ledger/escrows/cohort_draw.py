@@ -73,10 +73,8 @@ def draw_members(state: State, undrawn: Undrawn, block: BlockContext) -> Done:
         height=block.height,
         time_ms=Millis(block.time_ms),
     )
-    roster = panel.roster if panel else record.roster
-    terms = build_terms(
-        agreement, undrawn.agreement_id, roster, record.prices, event.beacon, undrawn.meter, undrawn.check
-    )
+    pool = undrawn.check or (panel.roster if panel else record.roster)
+    terms = build_terms(agreement, undrawn.agreement_id, pool, record.prices, event.beacon, undrawn.meter)
     escrow = Escrow(
         terms=terms,
         opened=event,

@@ -17,6 +17,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from quorate.cohort.check_evidence import CheckTerms
 from quorate.cohort.selection import operators
 from quorate.crypto.checkpoints import trust_of
 from quorate.crypto.digests import body_digest, remembered_digest, value_digest
@@ -58,8 +59,7 @@ from quorate.model.serialization.codec import decode
 from quorate.model.signing.signed_statements import Signed
 from quorate.model.transaction import OpenEscrow
 from quorate.model.units import DAY_MS, HOUR_MS, ROUNDS_MAX, Digest, JobId
-from quorate.verify.check.evidence import CheckTerms
-from quorate.verify.methods import method_of
+from quorate.verify.methods import method_of, uses_check
 
 HOLDS_MS_MAX = 31 * DAY_MS
 """The longest validity of the offers for an ask (a request for offers). The ledger counts their uses until then."""
@@ -90,7 +90,7 @@ def open_escrow(state: State, call: Incoming[OpenEscrow]) -> Done:
     request = _decode_request(state, call)
     _check_parties(state, call, request)
     _check_terms(state, call.block.time_ms, request)
-    if request.agreement.proof.is_check:
+    if uses_check(request.agreement.proof):
         answers = _read_sleepers_offers(state, call.block.time_ms, call.value)
     else:
         state, answers = use_ask_offers(state, call.block.time_ms, call.value, request.job.core)
@@ -149,7 +149,7 @@ def _build_undrawn(state: State, call: Incoming[OpenEscrow], request: _Request, 
         dispute=request.job.core.disputes,
         meter=meter_of(request.job),
         pledge_micro=jury.pledge_due_micro(state, request.job.core),
-        check=CheckTerms.of(request.job.core, record.roster) if request.agreement.proof.is_check else msgspec.UNSET,
+        check=CheckTerms.of(request.job.core, record.roster) if uses_check(request.agreement.proof) else msgspec.UNSET,
     )
 
 
@@ -273,7 +273,7 @@ def _check_roster(
     names = [entry.provider for entry in entries]
     ordered = bool(names) and all(low < high for low, high in pairwise(names))
     refuse_if(not ordered, Status.ROSTER_UNSORTED)
-    is_check = agreement.proof.is_check
+    is_check = uses_check(agreement.proof)
     offers: list[Offer] = []
     for entry in entries:
         if is_check and not entry.can_be_asked and entry.provider in state.accounts:

@@ -15,8 +15,8 @@ from typing import get_args
 from quorate.errors import ContradictoryOptions, Fix, InvalidField, Options
 from quorate.model.demands import ONE_IN_MAX, Proof, ProofMethod
 from quorate.model.units import COHORT_MAX
+from quorate.verify.check.requirements import COPIES_MIN
 from quorate.verify.method import Method, ProofOption
-from quorate.verify.methods.confirm import COPIES_MIN
 
 METHODS: Mapping[ProofMethod, type[Method]] = {
     name: import_module(f"{__name__}.{name}").METHOD for name in get_args(ProofMethod)
@@ -40,6 +40,11 @@ def method_of(proof: Proof) -> Method:
         message = f"proof {proof.method} cannot run on {proof.replicas} providers"
         raise InvalidField(message, field="replicas", limit=str(method.replicas), fix=_format_option_fix("replication"))
     return method(proof)
+
+
+def uses_check(proof: Proof) -> bool:
+    """Return whether one operator delivers first, and others are asked in an order that is drawn only then."""
+    return METHODS[proof.method].is_check
 
 
 def method_named(name: str) -> type[Method]:

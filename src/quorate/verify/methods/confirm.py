@@ -9,26 +9,15 @@ from quorate.errors import ContradictoryOptions, Fix, Options
 from quorate.model.job import JobCore
 from quorate.model.units import ROUNDS_MAX
 from quorate.verify.check.counting import COPIES
+from quorate.verify.check.requirements import find_obstacle
 from quorate.verify.method import Method
-
-COPIES_MIN = 2
-
-
-def find_obstacle(core: JobCore) -> str:
-    """Return which part of the job a check cannot serve, or ""."""
-    obstacles = (
-        (core.privacy, f"privacy {','.join(core.privacy)}"),
-        (core.buy, "another way to buy than at the listed prices"),
-        (core.demands.bond_micro, "a higher bond"),
-        (core.is_drawn_by_ledger, "providers that the ledger chooses"),
-    )
-    return next((what for is_given, what in obstacles if is_given), "")
 
 
 class Confirm(Method):
     summary = "one operator delivers, and others that are drawn afterwards confirm it"
     options = ("replication",)
     replicas = COPIES
+    is_check = True
 
     def unfit_for_contracts(self) -> str:
         return "the caller's node would decide when a call is final"

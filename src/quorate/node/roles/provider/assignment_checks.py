@@ -26,6 +26,7 @@ from quorate.model.users.grant import did_of
 from quorate.node.node import Node
 from quorate.policy.facts import Question, job_facts
 from quorate.privacy.tiers import tier_of
+from quorate.verify.methods import uses_check
 
 
 def refusal_of(
@@ -120,7 +121,7 @@ def _check_job(state: LeaseState, offer: Offer, now_ms: Millis) -> str:
         return "another engine version"
     if pays_split_vote(job.core, [offer]) and not terms.pays_split_vote:
         return "the agreement does not pay for a split vote"
-    if job.core.expires_ms + CLOCK_SKEW_MS_MAX < now_ms and not terms.proof.is_check:  # a check may ask days later
+    if job.core.expires_ms + CLOCK_SKEW_MS_MAX < now_ms and not uses_check(terms.proof):  # a check may ask days later
         return "job expired"
     if terms.settle_by_ms + CLOCK_SKEW_MS_MAX < now_ms:
         return "agreement expired"  # the ledger bounds this date, but not the job's expiry

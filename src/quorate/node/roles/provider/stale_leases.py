@@ -15,6 +15,7 @@ from quorate.model.transaction import Expire
 from quorate.model.units import Millis
 from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
+from quorate.verify.methods import uses_check
 
 QUIET_MS = 60_000
 """A lease is queried when its stage has not changed for this long, and then again at this interval."""
@@ -44,7 +45,7 @@ class StaleLeases:
             key
             for key, state in self._live.items()
             if abs(now - state.since_ms) >= QUIET_MS
-            and (not state.forced or state.terms.proof.is_check)
+            and (not state.forced or uses_check(state.terms.proof))
             and not state.terms.channel
         ]
         for key in sorted(quiet, key=lambda key: (key <= self._last, key))[:ASKED_MAX]:

@@ -37,7 +37,7 @@ from quorate.model.users.key_recovery import KeysProof
 from quorate.node.node import Node
 from quorate.node.roles.requester.buying.market_state import MarketState
 from quorate.privacy.tiers import tier_of
-from quorate.verify.methods import method_of
+from quorate.verify.methods import method_of, uses_check
 
 NO_DRAWS = Draws(draws=(), handovers=(), rosters=(), offers=(), bundles=(), stamps=())
 
@@ -251,7 +251,7 @@ def view_of(state: JobState, now_ms: Millis, *, notes: bool = True, wait: Wait |
         run_ms_max=job.core.limits.run_ms,
         memory_bytes_max=job.core.limits.memory_bytes,
         output_bytes_max=job.core.limits.output_bytes,
-        price_max_micro=job.core.budget_micro if terms and terms.proof.is_check else price_max_micro(terms),
+        price_max_micro=job.core.budget_micro if terms and uses_check(terms.proof) else price_max_micro(terms),
         paid_micro=state.settled.paid_micro if state.settled else 0,
         settled=state.stage == "done",
         needs_wraps=state.stage == "wraps" and state.wraps_keys and not state.wraps,

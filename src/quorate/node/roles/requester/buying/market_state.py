@@ -35,6 +35,7 @@ from quorate.model.signing.signed_statements import Signed
 from quorate.model.submission import QuoteRequest
 from quorate.model.transaction import AskStanding, Standing, StandingEntry
 from quorate.model.units import Digest, JobId, Millis, NodeId
+from quorate.verify.methods import uses_check
 
 ASK_EVERY_MS = 1_000
 WEIGH_EVERY_MS = 200
@@ -289,7 +290,7 @@ class MarketState:
     def _survey(self, core: JobCore, jobs: Iterable[JobState], now_ms: Millis) -> tuple[tuple[Listing, ...], Scores]:
         """Return the valid offers and the scores for this job. A check also counts the absent providers."""
         valid, scores = self._live(now_ms), self._get_scores(jobs, now_ms)
-        if not core.proof.is_check:
+        if not uses_check(core.proof):
             return valid, scores
         known = {one.offer.provider for one in valid}
         absentees = {

@@ -38,7 +38,7 @@ from quorate.receipt.parsed_receipt import ParsedReceipt, StepFailed, require
 from quorate.receipt.verify import SuppliedProof, check, check_result
 from quorate.texts.cel import Fault
 from quorate.texts.strict_parsers import time_text
-from quorate.verify.methods import method_named, method_of
+from quorate.verify.methods import method_named, method_of, uses_check
 from quorate.verify.stark.statements import BETA
 
 AGREEING_MIN = 3
@@ -98,7 +98,7 @@ def _check_method(step: Step, parsed: ParsedReceipt) -> None:
         require(is_named, f"the clause requires the proof method {step.proof}")
     elif step.kind != "call":
         # A clause's `quorum` names no way to choose those who agree, so a check meets it too.
-        is_quorum = (is_named or parsed.agreement.proof.is_check) and method.least >= AGREEING_MIN
+        is_quorum = (is_named or uses_check(parsed.agreement.proof)) and method.least >= AGREEING_MIN
         require(is_quorum, f"the clause requires a {step.proof} in which {AGREEING_MIN} or more agree")
         require(THIN_POOL not in parsed.job.core.demands.allow, f"the job allows {THIN_POOL}, but a clause does not")
     elif not step.accepts_contract(parsed.agreement.proof):
