@@ -24,9 +24,9 @@ TIMEOUT_S = 600
 INSTALLATION = {". .venv/bin/activate", 'pip install -e "${CLONE}[models]"'}
 """A test must not change the environment in which it runs, so it requires the effects of these commands instead."""
 OUTPUTS = {
-    "WebAssembly": ["sealed   program, input", '"sum":752200', "of 4 agree"],
-    "Receipt": ["valid: success", "3 of 4 needed"],
-    "Container": ["lottery\njackpot\ncasino\n", "unchecked"],
+    "WebAssembly": ["sealed   program, input", '"sum":752200', "3 of 3 agree"],
+    "Receipt": ["valid: success", "3 equal claims among 4 operators"],
+    "Container": ["lottery\njackpot\ncasino\n", "3 of 3 agree"],
     "Contract": ["results   5"],
     "Delegation": ["run by 4 providers", "results   5", "paid"],
     "Model": ["topic: health"],

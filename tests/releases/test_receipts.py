@@ -28,7 +28,7 @@ SENT = ("constructor", "calldata")
 def test_the_sentences_of_protocol_9_never_change() -> None:
     """After adding an entry, and only then, write the new digest here."""
     table = json.dumps(SENTENCES | OPTION_SENTENCES, sort_keys=True)
-    assert sha256(table.encode()).hexdigest() == "d8ffc4a387d9a11a8506c44b0c8fc3c7d6609ab2167b419072bfaa51ae2bc628"
+    assert sha256(table.encode()).hexdigest() == "0253b74cc06a1e49dd2532cc49da91777a16b4dfa99c00059c7ddce6fda8cd42"
 
 
 def test_no_tier_kind_or_method_puts_its_own_words_into_a_receipt() -> None:

@@ -155,7 +155,7 @@ class Administrator:
     def run_pandas(self, host: Host, *options: str) -> None:
         done = self.run(host, *options, "run", "sales.py")
         assert done.stdout == "{'n': 5, 's': 2}\n"
-        assert re.search("[34] of 4 agree", done.stderr)
+        assert re.search("3 of [34] agree", done.stderr)
 
     def set_up_network(self) -> None:
         self.run(self.server, "network", "create", "--listen", "server.test:7700")

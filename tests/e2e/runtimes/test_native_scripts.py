@@ -58,7 +58,7 @@ def test_a_script_with_numpy_is_native_and_has_files_and_data(network) -> None:
     typed(network, "data add set.bin --name set")
     said = typed(network, "run sum.py --file n.txt --data set").stderr
     assert re.match(r"python   3\.13 with numpy \d\.\d+; native\nnote .* data sets are stored unsealed .*\n", said)
-    assert "of 4 agree" in said
+    assert "3 of 3 agree" in said
     assert Path("sum.txt").read_text() == "4999950000"
 
 

@@ -24,6 +24,7 @@ from quorate.client.chains.rules import identify_chain
 from quorate.client.draft import Draft, as_named
 from quorate.client.drafting import containers
 from quorate.client.drafting.containers import container_start
+from quorate.client.drafting.defaults import CONFIRM
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.each.file_drafts import describe_files
 from quorate.client.formatting import run_endings
@@ -65,8 +66,8 @@ def test_the_image_gives_what_the_user_leaves_out() -> None:
     assert (own.workspace.name, own.arguments) == ("tool", ("-v",))
     assert own.workspace.environment == ("A=mine", "B=image", "HOME=/tmp", "PATH=/opt")
     assert (named.workspace.name, named.arguments) == ("./run.sh", ("x",))
-    assert drafted().proof.method == drafted(replication=1).proof.method == "trust"
-    assert drafted(repeatable=True).proof.replicas == 4
+    assert drafted(replication=1).proof.method == "trust"
+    assert drafted().proof == drafted(repeatable=True).proof == CONFIRM
 
 
 def test_only_plain_files_that_a_sealed_command_names_travel_along() -> None:
@@ -274,10 +275,7 @@ def test_the_node_refuses_what_a_container_cannot_do_and_says_how_to_turn_them_o
     async def story(world: World) -> None:
         client = world.customers[0]
         for words, options in (
-            ("--repeatable", {"replication": 3}),
-            ("--repeatable", {"proof": "quorum"}),
-            ("--repeatable", {"proof": "rerun"}),
-            ("^without: .*clock", {"without": ("clock",)}),
+            ("^without: .*clock", {"without": ("clock",), "proof": "trust"}),
             ("^array", {"array": Path("lines"), "input": None}),
         ):
             with pytest.raises(ContradictoryOptions, match=words):

@@ -80,7 +80,7 @@ def _show_local_and_remote(prompt: Prompt) -> None:
     prompt.narrator.step("The same command, after restarting your node in class Minimal, like a small board")
     control.down(prompt.home)
     localnet.up(prompt.home, switches=Switches(device_class="Minimal"))
-    prompt.show(RUN, expect=" of 4 agree")
+    prompt.show(RUN, expect="3 of 3 agree")
 
 
 def _show_function(prompt: Prompt) -> None:

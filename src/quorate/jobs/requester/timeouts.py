@@ -64,7 +64,7 @@ LEDGER_FIX = "start or reconnect the sequencer, or the validators that quorate l
 """The advice for a job whose ledger has stopped, where a longer timeout would not help."""
 WAIT_FIX = "increase --wait-seconds (wait_ms), or submit the job again when providers are free"
 """The advice for a job that has used up its wait for a slot."""
-SLEEPERS_FIX = "submit the job again when they are back, or name the others with --operators"
+SLEEPERS_FIX = "submit the job again when they are back, or name the others with --operators (for two: --replication 2)"
 NAMED_MAX = 4
 """The maximum number of providers that a timeout message lists by name."""
 

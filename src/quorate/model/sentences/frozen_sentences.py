@@ -355,6 +355,7 @@ OPTION_SENTENCES = {
     "proof.trust.penalty": "",
     "proof.rerun.penalty": "",
     "proof.quorum.penalty": "",
+    "proof.confirm.penalty": "",
     "proof.attestation.penalty": "",
     "proof.spot.penalty": "",
     "proof.stark.penalty": "A proof that does not hold is never a vote, and costs its provider the bond.",
