@@ -34,7 +34,7 @@ from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import AMOUNT_MAX, ROUNDS_MAX, Digest, Fuel, MicroCredits, Millis
 from quorate.privacy.tier import Tier
 from quorate.privacy.tiers import in_hardware, tier_named
-from quorate.verify.methods import DEFAULT_FOR_ONE, choose_proof, method_of, uses_check
+from quorate.verify.methods import DEFAULT_FOR_ONE, VOTE, choose_proof, method_of, uses_check
 
 if TYPE_CHECKING:
     from quorate.execute.models.split.worker_messages import TailNeeds
@@ -188,6 +188,7 @@ class Draft:
             batches are named by them. They are never submitted.
         lanes: The execution modes of a script that may run natively. Until a client has chosen one, `program` and
             `input` may be incomplete.
+        names_only_replicas: Whether you set the number of replicas, but no proof method.
         usual_proof: The proof method that the builder chose if you specified none. While `proof` equals it, the job may
             run on your own node.
         is_placed: Whether the client has decided between your own node and the network.
@@ -247,6 +248,7 @@ class Draft:
     named_choices: tuple[tuple[Program, bytes], ...] = field(default=(), repr=False)
     lanes: ScriptVariants | None = field(default=None, repr=False, compare=False)
     usual_proof: Proof | None = None
+    names_only_replicas: bool = False
     is_placed: bool = False
     started_ms: Millis | None = None
     hold: Literal["named", "usual", "shrunk"] = "named"
@@ -397,6 +399,9 @@ class Draft:
         """
         if self.slot_wait:  # ignored, so that idempotency keys from 0.6.0 and earlier still match
             return self.without_slot_wait().fingerprint
+        if self.names_only_replicas:  # stored keys have the vote, which release 0.8.0 chose for that
+            proof = choose_proof(VOTE, self.proof.replicas) if uses_check(self.proof) else self.proof
+            return replace(self, proof=proof, names_only_replicas=False).fingerprint
         if self.usual_proof and uses_check(self.usual_proof):  # stored keys and maps have the default of release 0.8.0
             former = FORMER_VOTE if "proof" in self.left_open else choose_proof(DEFAULT_FOR_ONE)
             proof = former if self.proof == self.usual_proof else self.proof
@@ -429,6 +434,7 @@ class Draft:
             }
         if not isinstance(self.seed, int):  # a repeated submission finds the job, with the seed that it has drawn
             del rest["seed"]
+        del rest["names_only_replicas"]
         del rest["needs_fit"]  # a draft is the same job before and after `Client.fit`
         del rest["votes_on_files"]  # they lack this field too, and the input has the patterns
         del rest["named_choices"]  # `as_named` has put them into `choices`

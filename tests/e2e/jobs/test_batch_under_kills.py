@@ -111,9 +111,13 @@ def has_open_escrow(network: Network) -> bool:
 
 
 def list_providers_at_work(network: Network, client: Quorate) -> list[str]:
-    views = [client.status(view.job) for view in client.list(state="running")]
-    unanswered = [view for view in views if view.round == 1 and not view.ended and not view.replied]
-    return sorted({name for view in unanswered for name in network.drawn(view)})
+    """Return the providers that an open check has asked last, if none of them has replied."""
+    names = set()
+    for view in (client.status(listed.job) for listed in client.list(state="open")):
+        asked = [note.text.replace(",", "").split()[1:] for note in view.notes if note.text.startswith("asked ")]
+        if asked and not view.ended and view.replied <= sum(map(len, asked[:-1])):
+            names.update(map(network.name_of, asked[-1]))
+    return sorted(names)
 
 
 def kill_two_providers_at_work(network: Network, client: Quorate, batch: Batch) -> None:
@@ -123,7 +127,8 @@ def kill_two_providers_at_work(network: Network, client: Quorate, batch: Batch) 
         assert batch.read_progress().waiting, "the batch has ended before a provider was seen at work"
         for name in network.providers:
             network.hold(name)
-        victims = list_providers_at_work(network, client)[:2]
+        at_work = list_providers_at_work(network, client)
+        victims = at_work[:2] if at_work[1:] else []
         for name in network.providers:
             (network.kill if name in victims else network.release)(name)
         return victims

@@ -269,7 +269,6 @@ def test_the_wait_for_a_state_begins_with_the_first_attempt_to_get_it(monkeypatc
         chain_runs._hold_state,
         SimpleNamespace(add_result_data=stall),
         SimpleNamespace(job="a", ended_ms=0),
-        is_copy=False,
     )
     with pytest.raises(errors.WorldError):
         hold("state", None)

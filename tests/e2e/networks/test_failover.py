@@ -31,7 +31,7 @@ def slow_job(client: Quorate) -> str:
     """Runs for a second or more on three providers."""
     limits = ResourceLimits(fuel=10**10, run_ms=60_000)
     draft = Job.builder().wasm(guests.SPIN).private_input(guests.turns(TURNS)).with_ownership_proof()
-    return client.submit(draft.limits(limits).replication(3).build())
+    return client.submit(draft.limits(limits).proof("quorum").replication(3).build())
 
 
 def working(network: Network, client: Quorate, job: str) -> JobView:
@@ -137,7 +137,7 @@ def what_members_of_a_dead_requester_were_paid_for_is_delivered() -> None:
         public = Job.builder().wasm(guests.REVERSE).public_input(b"stressed")
         sealed = Job.builder().wasm(guests.REVERSE).private_input(b"stressed").with_ownership_proof()
         for draft, moment in ((public, CLOSING), (sealed, CLOSED)):
-            draft.limits(ResourceLimits(run_ms=500)).replication(3)
+            draft.limits(ResourceLimits(run_ms=500)).proof("quorum").replication(3)
             job = paid_while_the_node_is_away(network, client, draft, moment)
             assert client.wait(job, 30).decrypt() == b"desserts"
             completed(network, client, job)
