@@ -78,7 +78,7 @@ def test_a_batch_equals_a_plain_loop_and_no_payment_is_repeated(network, client,
     assert read_printed() == {seed: subprocess.check_output([*plain, seed], text=True) for seed in seeds}
     progress = batch.read_progress()
     outvoted = {note.split()[0] for note in progress.notes if "was outvoted" in note}
-    assert outvoted, (progress.notes, [(v.outvoted, v.setbacks, v.vote_line) for v in client.list()])
+    assert outvoted
     assert outvoted <= {f"operator-{number}" for number in LIARS}
     assert len(batch.read_payments()) == RUNS
     assert progress.paid_micro == before_micro - network.book().balance_micro(client.parties.requester)

@@ -37,6 +37,10 @@ def restore_notes(batch: Batch, work: RunWork) -> None:
             work.noted.add(f"the logs, the printed output and other files are unchecked, in {UNCHECKED_FOLDER}/")
 
 
+def _list_notes(work: RunWork) -> tuple[str, ...]:
+    return tuple(sorted(work.noted)[:NOTES_MAX])
+
+
 def feed_batch(compute: Quorate, batch: Batch, work: RunWork, is_wanted: Callable[[], bool]) -> None:
     """Submit and collect jobs until all runs have ended, the batch has to stop, or `is_wanted` returns False."""
     template = work.drafts.template
@@ -56,8 +60,7 @@ def feed_batch(compute: Quorate, batch: Batch, work: RunWork, is_wanted: Callabl
         batch.record_states((place, "running", one.job, None) for one in begun for place in one.part.places)
         known = running
         window.jobs.clear()  # a batch never reads this list, which would grow with its runs
-        notes = tuple(sorted(work.noted)[:NOTES_MAX])
-        batch.update_activity(waits_for=_describe_wait(window, pacing, unfinished), notes=notes)
+        batch.update_activity(waits_for=_describe_wait(window, pacing, unfinished), notes=_list_notes(work))
     if batch.read_order().kind.saves_elements:
         with contextlib.suppress(errors.WorldError):  # `result` tries again, and reports the error
             write_batch_index(batch)
@@ -126,6 +129,7 @@ class BatchStore:
         self._sync_saved_files()
         for place, remarks in self._work.remarks.items():
             self._batch.record_remarks(place, remarks)
+        self._batch.update_activity(notes=_list_notes(self._work))
         self._batch.record_states(
             (place, _find_state(end), started.job, end.error if end else None)
             for place, end in (dict.fromkeys(started.part.places) | endings).items()
