@@ -46,13 +46,19 @@ def network() -> Iterator[Network]:
         yield started
 
 
+@pytest.fixture(scope="module")
+def caught(network: Network) -> set[str]:
+    """The operators that the batches on this network have outvoted. A later batch no longer asks them."""
+    return set()
+
+
 def await_more_results(batch: Batch) -> None:
     wanted = batch.read_progress().done + RUNS // 8
     until(lambda: batch.read_progress().done >= wanted, PATIENCE_S, 0.1)
 
 
 @pytest.mark.parametrize("kind", PROGRAMS)
-def test_a_batch_equals_a_plain_loop_and_no_payment_is_repeated(network, client, tmp_path, monkeypatch, kind):
+def test_a_batch_equals_a_plain_loop_and_no_payment_is_repeated(network, client, caught, tmp_path, monkeypatch, kind):
     monkeypatch.chdir(tmp_path)
     write_image()
     write({"draw.py": SCRIPT, "square.sh": SHELL})
@@ -78,8 +84,11 @@ def test_a_batch_equals_a_plain_loop_and_no_payment_is_repeated(network, client,
     assert read_printed() == {seed: subprocess.check_output([*plain, seed], text=True) for seed in seeds}
     progress = batch.read_progress()
     outvoted = {note.split()[0] for note in progress.notes if "was outvoted" in note}
-    assert outvoted
-    assert outvoted <= {f"operator-{number}" for number in LIARS}
+    views = client.wait_all([run.job for run in batch.list_runs()])
+    assert outvoted == {operator for view in views for operator in view.outvoted}
+    caught.update(outvoted)
+    assert caught
+    assert caught <= {f"operator-{number}" for number in LIARS}
     assert len(batch.read_payments()) == RUNS
     assert progress.paid_micro == before_micro - network.book().balance_micro(client.parties.requester)
     assert not list(Path("elements").glob("*/*.1.*"))
