@@ -96,8 +96,7 @@ def _estimate_check_risk(core: JobCore, found: Match, colluders_per_mille: int) 
     pool = len(terms.weights)
     colluders = count_colluders(pool, colluders_per_mille)
     odds = compute_odds(terms.weights, colluders, terms.copies, terms.allows_thin_pool)
-    sleepers = {listing.offer.provider for listing in found.sleepers}
-    awake = {one.operator for one in found.roster.entries if one.can_be_asked and one.provider not in sleepers}
+    awake = {one.operator for one in found.roster.entries if one.provider in found.awake}
     premise = f"If {colluders} of the {pool} operators here {'lies' if colluders == 1 else 'collude'}"
     if isinf(odds.mean):
         sentence = f"{premise}, they can get any result accepted."

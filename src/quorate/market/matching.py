@@ -136,6 +136,8 @@ class Match(NamedTuple):
     price_factors: Mapping[NodeId, int] = MappingProxyType({})
     sleepers: tuple[Listing, ...] = ()
     highest: Prices | None = None
+    awake: frozenset[NodeId] = frozenset()
+    """The providers of a check that have a valid offer and can be reached."""
 
     def is_dear(self, provider: NodeId) -> bool:
         """Return whether the provider is so expensive that it must get no extra jobs for being idle."""
@@ -223,7 +225,8 @@ def _match_check(request: MatchRequest, valid: Sequence[Listing], scores: Scores
     roster = Roster(network=request.network, entries=add_silent_entries(entries, silent))
     sleepers = tuple(item for item in found.roster if _provider(item) in usable)
     agreement = _build_agreement(request, found.roster, roster, found.terms)
-    return Match(agreement, roster, tuple(removed), factors, sleepers, find_highest_prices(found.roster))
+    highest = find_highest_prices(found.roster)
+    return Match(agreement, roster, tuple(removed), factors, sleepers, highest, frozenset(awake))
 
 
 def terms_among(request: MatchRequest, fit: list[Listing], scores: Scores, excluded: list[Removal]) -> Match | NoMatch:

@@ -15,7 +15,7 @@ from tests.support.programs import guests
 from quorate import Draft, Job, Quorate, ResourceLimits
 from quorate.client.results.result import Result
 from quorate.errors import InvalidField, JobFailed, RunTimeout
-from quorate.jobs.requester.state import LATE
+from quorate.jobs.requester.state import UNDECIDED
 from quorate.model.runs.output import ArrayInput
 from quorate.model.serialization.codec import decode
 from quorate.receipt.verify import check
@@ -113,7 +113,7 @@ def refusals(client: Quorate, draft: Draft) -> set[str]:
     """What the members said instead of running a job that nobody could run. A check ends before all have refused."""
     job = client.submit(draft)
     assert client.wait_settled(job, 60).error == "JobRejected"
-    return {member.said for member in client.explain(job).members} - {LATE}
+    return {member.said for member in client.explain(job).members} - {UNDECIDED}
 
 
 @pytest.mark.parametrize("make", [private, public])

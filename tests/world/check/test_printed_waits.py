@@ -57,3 +57,12 @@ def test_a_quote_and_a_waiting_job_name_the_sleepers(
         assert (await following).has_result
 
     play(story, providers=4)
+
+
+def test_a_quote_names_an_operator_that_has_vanished_although_its_offer_is_valid() -> None:
+    async def story(world: World) -> None:
+        await world.computers[world.town.providers[3]].kill()
+        await asyncio.sleep(30)
+        assert (await world.customers[0].quote(draft_of(world))).risk.asleep == ("operator-3",)
+
+    play(story, providers=4)

@@ -21,6 +21,7 @@ from quorate.jobs.requester.check_state import list_pending, read_check, read_te
 from quorate.jobs.requester.state import (
     LATE,
     OVERDUE,
+    UNDECIDED,
     Decided,
     Extended,
     JobEvent,
@@ -300,7 +301,7 @@ def _on_decided(state: JobState, event: JobEvent, now: Millis) -> JobStep:
     claim = event.verdict.claim
     if claim is None:
         return _end_undecided(state, now)
-    state, stops = _stop_unneeded(state, now)
+    state, stops = _stop_unneeded(state, LATE, now)
     state = record_tally(state, is_final=True)
     if claim.is_cut_short:
         openings = collect_reveals(state.current).values()
@@ -313,18 +314,18 @@ def _on_decided(state: JobState, event: JobEvent, now: Millis) -> JobStep:
     return state, (*stops, *effects)
 
 
-def _stop_unneeded(state: JobState, now: Millis) -> JobStep:
+def _stop_unneeded(state: JobState, why: str, now: Millis) -> JobStep:
     effects: list[Effect] = []
     for slot in list_pending(state):
         if not slot.commit:
-            state, stop = rounds.drop_member(state, slot, rounds.classify_silence(slot) if slot.away_ms else LATE, now)
+            state, stop = rounds.drop_member(state, slot, rounds.classify_silence(slot) if slot.away_ms else why, now)
             effects += stop
     return with_check(state, awaited=(), lacks_credits=False), tuple(effects)
 
 
 def _end_undecided(state: JobState, now: Millis) -> JobStep:
     """End a job in which no claim can stand any more, with its differing results if it has any."""
-    state, stops = _stop_unneeded(state, now)
+    state, stops = _stop_unneeded(state, UNDECIDED, now)
     state, effects = split_votes.collect_or_reject(record_tally(state, is_final=False), now)
     return state, (*stops, *effects)
 

@@ -53,6 +53,7 @@ StateWord = Literal["pending", "assigned", "running", "completed", "failed", "ti
 NOTES_MAX = 64
 GOODBYE = "said goodbye"  # This and the following constants are reasons for `Slot.gone`.
 LATE = "late, enough others were done"
+UNDECIDED = "stopped, because no result could stand any more"
 NEVER_STARTED = "timed out waiting for it to start"
 GAVE_UP = "gave up waiting for a free slot"
 STAYED_AWAY = "did not return in time"
@@ -101,7 +102,7 @@ class Slot(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def may_have_been_busy(self) -> bool:
         """Whether the provider had accepted the job, and lost its position only because it was slower than others."""
-        return self.ack is not None and self.gone in (LATE, NEVER_STARTED, GAVE_UP)
+        return self.ack is not None and self.gone in (LATE, UNDECIDED, NEVER_STARTED, GAVE_UP)
 
     @property
     def may_have_been_away(self) -> bool:
