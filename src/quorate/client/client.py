@@ -784,6 +784,10 @@ class Client(ProductNamespaces):
         for leg in (*earlier, view):  # a leg is one job of a stopped and resumed run; their outputs are joined
             warn_if_refuted(leg)
             whole.refuted_by = leg.refuted_by or whole.refuted_by
+        if view.kind in CONTAINER_KINDS:
+            from quorate.client.records.clock_and_seed_check import describe_false_duration
+
+            whole.withhold(describe_false_duration(self.origin_of(view.job), whole))
         return whole
 
     async def _opened(self, view: JobView, ready: Sequence[Ready]) -> Result:

@@ -308,7 +308,7 @@ async def _require_result(client: Client, request: Request) -> Result:
         raise _failure(client, view, result, await client.logs(view.job))
     if lack := _find_lack(RunRecord(client.origin_of(view.job), result.elements()), request):
         raise lack
-    return result
+    return result.allow(SIMULATED_CLOCK)
 
 
 def _find_lack(record: RunRecord, request: Request) -> errors.UserError | None:
@@ -337,7 +337,7 @@ async def _describe_run(client: Client, request: Request, view: JobView) -> Resp
 
 
 async def _with_result(client: Client, shown: RunResult, view: JobView, request: Request) -> RunResult:
-    result = await client.result(view.job)
+    result = (await client.result(view.job)).allow(SIMULATED_CLOCK)  # `_find_lack` decides that
     log = await client.logs(view.job)
     record = RunRecord(client.origin_of(view.job), result.elements())
     warnings = record.notes()

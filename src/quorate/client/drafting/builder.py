@@ -768,9 +768,12 @@ class Builder:
         Args:
             *names: Their names, such as `sim-enclave`. `cut-text` lets a model read only the start of a long text.
                 `ray` lets a sealed job run on a provider's Ray cluster, whose users can read it.
+                `simulated-clock` accepts a duration that a checked container has measured.
         """
         demands = self._rest.get("demands", NO_DEMANDS)
         self._rest["demands"] = msgspec.structs.replace(demands, allow=allowed_parts((*demands.allow, *names)))
+        if (origin := self._rest.get("origin")) and origin.is_container:  # the check of its result reads them there
+            self._rest["origin"] = msgspec.structs.replace(origin, allowed=(*origin.allowed, *names))
         return self
 
     def measurements(self, *launches: str) -> Builder:

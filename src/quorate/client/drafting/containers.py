@@ -12,7 +12,7 @@ import shutil
 import stat
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import cache, partial
 from itertools import islice, starmap
@@ -41,6 +41,7 @@ from quorate.execute.containers.task import (
     INLINE_BYTES_MAX,
     INLINE_ENTRIES_MAX,
     INLINE_UNPACKED_BYTES_MAX,
+    MEASURING_EDITION,
     PINNED_PROCESSOR,
     SHIM_EDITIONS,
     START_VARIABLE,
@@ -123,8 +124,9 @@ def container_start(request: RunRequest) -> ContainerStart:
     path = _program_path(image.tree, command[0], environment["PATH"], folder)
     is_pinned = request.repeatable and can_pin(image, path, request.note)
     build = partial(_build_program, image, repeatable=request.repeatable)
-    choices = tuple(starmap(build, _list_entries(image, (3,), folder, is_pinned=is_pinned)))
-    entries_named = _list_entries(image, _list_named_versions(image, path), named_folder, is_pinned=is_pinned)
+    choices = tuple(starmap(build, _list_entries(image, {3: MEASURING_EDITION}, folder, is_pinned=is_pinned)))
+    named_shims = {version: SHIM_EDITIONS[version] for version in _list_named_versions(image, path)}
+    entries_named = _list_entries(image, named_shims, named_folder, is_pinned=is_pinned)
     large = LocalFile(IMAGE_PATH, str(image.path), image.status.st_size, image.status.st_mtime_ns)
     on_chosen = cache(partial(_note_chosen_entry, image, request.note))  # cached, so that each note is printed once
     request = replace(request, arguments=command, environment=environment, on_chosen=on_chosen)
@@ -167,15 +169,16 @@ def _list_named_versions(image: CheckedImage, program: str) -> tuple[int, ...]:
 
 
 def _list_entries(
-    image: CheckedImage, versions: Sequence[int], folder: str, *, is_pinned: bool
+    image: CheckedImage, shims: Mapping[int, int], folder: str, *, is_pinned: bool
 ) -> list[tuple[str, str]]:
-    """Return the kinds and entries of these `versions` with which the image can start in `folder`, best first."""
+    """Return the kinds and entries with which the image can start in `folder`, best first. `shims` has their versions,
+    each with the edition of its shim."""
     has_workdir = bool(folder) and not folder.startswith("/tmp/")
     found = []
     for kind in (PINNED_CONTAINER, CONTAINER) if is_pinned else (CONTAINER,):
-        for version in versions:
+        for version, edition in shims.items():
             in_workdir = has_workdir and version == 1
-            pins = pins_digest(SHIM_EDITIONS[version]) if kind == PINNED_CONTAINER else b""
+            pins = pins_digest(edition) if kind == PINNED_CONTAINER else b""
             entry = container_entry(image.settings.processor, in_workdir=in_workdir, version=version, pins=pins)
             found.append((kind, entry))
     others = (name for name in image.disk_bytes if name != image.settings.processor)

@@ -8,6 +8,7 @@ from collections.abc import Collection, Mapping, Sequence
 
 from quorate.client.records.draft_origin import Origin
 from quorate.client.results.array_elements import Element
+from quorate.client.results.result import Result
 from quorate.errors import BadScript, Fix, Options
 from quorate.files.file_formatting import some
 from quorate.files.recorded_texts import list_recorded_texts
@@ -47,9 +48,29 @@ def describe_false_time(
         return None
     cause, fix = fault
     has_choice = origin.folder and not origin.is_project
-    real_clock = Fix("get the real clock with ", Options(proof="trust")) if has_choice else ""
-    message = f"the script {cause}, but a checked job's clock leaves out the time of computing"
+    # These two options keep the simulated clock of a container.
+    unpinned = Fix(" and neither ", Options("repeatable"), " nor ", Options("vote_on")) if origin.is_container else ""
+    real_clock = Fix("get the real clock with ", Options(proof="trust"), unpinned) if has_choice else ""
+    message = f"the {_name_program(origin)} {cause}, but a checked job's clock leaves out the time of computing"
     return BadScript(message, field=origin.script, fix=Fix.join("; or ", (fix, real_clock, acceptance)))
+
+
+def describe_false_duration(origin: Origin | None, result: Result) -> BadScript | None:
+    """Return the error for a caller in Python who reads the result of a container that has measured a duration."""
+    if not (origin and origin.is_container and result.opens and result.ok):
+        return None
+    parts = result.elements()
+    recorded = {"durations": list_recorded_texts(parts[0].record, "durations")}
+    if error := describe_false_time(recorded, origin, parts, ""):
+        error.fix = (
+            'get the real clock with .proof("trust") and neither repeatable nor vote_on; or accept the simulated clock '
+            f'with .allow("{SIMULATED_CLOCK}"), on the job or on its result'
+        )
+    return error
+
+
+def _name_program(origin: Origin | None) -> str:
+    return "command" if origin and origin.is_container else "script"
 
 
 def _find_clock_fault(recorded: Recorded, parts: Sequence[Element]) -> tuple[str, str] | None:
@@ -75,11 +96,11 @@ def describe_known_seed(cause: str, field: str) -> BadScript:
     return BadScript(message, field=field, fix=Fix(way, Options(allow=[KNOWN_SEED])))
 
 
-def list_notes(recorded: Recorded, parts: Sequence[Element]) -> list[str]:
+def list_notes(recorded: Recorded, parts: Sequence[Element], origin: Origin | None = None) -> list[str]:
     """Return the notes about the clock that the user should see with an accepted result."""
     lines: list[str] = []
     if fault := _find_clock_fault(recorded, parts):
-        message = f"the script {fault[0]}, on a simulated clock that leaves out the time of computing"
+        message = f"the {_name_program(origin)} {fault[0]}, on a simulated clock that leaves out the time of computing"
         lines.append(ReaderNote(message, message))
     if "clock_seed" in recorded and (count := _count_equal_seeds(parts)) > 1:
         message = f"{count} runs took the same seed from the clock, so they drew the same numbers"

@@ -440,7 +440,7 @@ class RunRecord:
         return [*notes, UNSEEDED_DRAWS] if "random" in self._texts else notes
 
     def _list_notes(self, in_python: bool) -> list[str]:
-        lines = list_notes(self._texts, self._parts)
+        lines = list_notes(self._texts, self._parts, self._origin)
         lines += [line for name, line in NOTES.items() if name in self._texts]
         if attempts := list_attempts(self._of):
             message = f"the script {describe_attempts(attempts)}, so the result may differ from yours"

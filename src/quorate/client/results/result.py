@@ -23,7 +23,7 @@ from quorate.files.job_paths import name_of
 from quorate.files.local_paths import require_local
 from quorate.model.contracts.contract_call import CallOutcome
 from quorate.model.contracts.stark import StarkStatement
-from quorate.model.demands import LOST_FILES, SIMULATED
+from quorate.model.demands import LOST_FILES, SIMULATED, SIMULATED_CLOCK
 from quorate.model.outcome import Delivered, Outcome
 from quorate.model.runs.large_files import LargeFile, LargeFiles
 from quorate.model.runs.output import ArrayLog, ArrayOutcome, Log, Output, UncheckedOutput
@@ -73,6 +73,7 @@ class Result:
     _large_source: LargeSource = NO_SOURCE
     proved: StarkStatement | None = None
     unchecked: Unchecked | None = None
+    _false_duration: errors.QuorateError | None = None
 
     def __init__(self, outcome: Outcome, opened: Output | ArrayOutcome | errors.QuorateError) -> None:
         self.outcome = outcome
@@ -109,6 +110,22 @@ class Result:
         whole._large_source = self._large_source
         whole.unchecked = self.unchecked
         return whole
+
+    def withhold(self, false_duration: errors.QuorateError | None) -> None:
+        """Have the methods that read the output and the files raise this error. For internal use."""
+        self._false_duration = false_duration
+
+    def allow(self, name: str) -> Result:
+        """Accept the result of a container that has measured a duration on the simulated clock, and return it.
+
+        Args:
+            name: `simulated-clock`.
+        """
+        if name != SIMULATED_CLOCK:
+            message = f"{name[:40]!r} is nothing that a result can allow"
+            raise errors.InvalidField(message, field="name", fix=f"pass {SIMULATED_CLOCK!r}")
+        self._false_duration = None
+        return self
 
     @property
     def opens(self) -> bool:
@@ -150,6 +167,7 @@ class Result:
             PeerError: No provider delivered a valid copy.
             InvalidField: The job is an array; use `elements`. Or it has `vote_on`, so that nobody has checked its
                 output; use `files` or `unchecked`.
+            BadScript: A container has measured a duration on the simulated clock; see `allow`.
         """
         if self._output().vote_on:
             raise unchecked_output_error()
@@ -246,6 +264,8 @@ class Result:
         return decode(self._output().stdout, CallOutcome)
 
     def _output(self) -> Output:
+        if self._false_duration:
+            raise self._false_duration
         opened = self._any_output()
         if isinstance(opened, ArrayOutcome):
             raise errors.InvalidField(

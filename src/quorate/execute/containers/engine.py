@@ -24,6 +24,7 @@ from quorate.execute.containers.roots import INPUTS_FOLDER, ImageRoots
 from quorate.execute.containers.task import (
     IN_WORKDIR,
     INLINE_UNPACKED_BYTES_MAX,
+    MEASURING_EDITION,
     PINNED_PROCESSOR,
     SHIM_EDITIONS,
     START_VARIABLE,
@@ -259,7 +260,8 @@ def container_command(task: ContainerTask, image: ImageUnpacked) -> JailCommand:
         raise InvalidField(message, field=FIELD, fix="build the image without it")
     given = msgspec.msgpack.encode((command.argv, command.environment, command.stdin, command.files))
     seed = derive_run_seed(digest("container random", task.digest, given), task.workspace)
-    return pinned(command, seed, SHIM_EDITIONS[task.version])
+    command = msgspec.structs.replace(command, records_durations=task.shim_edition >= MEASURING_EDITION)
+    return pinned(command, seed, task.shim_edition)
 
 
 class ContainerTrial(NamedTuple):
@@ -280,8 +282,8 @@ def trials(image: bytes, processor: str) -> list[ContainerTrial]:
     cases = [(script, version, b"") for version, script in scripts.items()]
     if processor == PINNED_PROCESSOR:
         cases += [(IS_PINNED, 1, pins_digest())]
-        for version, script in scripts.items():
-            cases.append((f"{IS_PINNED} && {script}", version, pins_digest(SHIM_EDITIONS[version])))
+        for version, edition in (*SHIM_EDITIONS.items(), (3, MEASURING_EDITION)):
+            cases.append((f"{IS_PINNED} && {scripts[version]}", version, pins_digest(edition)))
     found = []
     for script, version, pins in cases:
         in_workdir = version == 1 and IN_IMAGE_FOLDER in script

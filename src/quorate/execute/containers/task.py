@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import msgspec
 
+from quorate.execute.determinism.pinning import pins_digest
 from quorate.execute.engine import Task
 from quorate.model.job_parts.dataset import DataBytes, DataSet
 from quorate.model.program import CONTAINER_V3
@@ -20,7 +21,10 @@ from quorate.model.units import MIB, Hash
 IN_WORKDIR = "workdir"  # the flag for a run in the image's WORKDIR
 VERSION_FLAGS = {1: "", 2: "v2", 3: CONTAINER_V3}
 SHIM_EDITIONS = {1: 1, 2: 1, 3: 5}
-"""The determinism shim of each version. The first shim misreads the dates of files on a disk or in an overlay."""
+"""The shim with which each version was released, and by which stored keys name a job. The first shim misreads the dates
+of files on a disk or in an overlay."""
+MEASURING_EDITION = 6
+"""The shim of a new job, which notices measured durations. Its entry has version 3, and differs only in the digest."""
 IMAGE_PATH = PACKAGES + "image"
 """The name of a large image in its data set. The program does not see it."""
 START_VARIABLE = "PWD"
@@ -52,6 +56,11 @@ class ContainerTask(Task, frozen=True, kw_only=True):
     @property
     def version(self) -> int:
         return entry_version(self.entry)
+
+    @property
+    def shim_edition(self) -> int:
+        is_newest = self.version >= 3 and self.entry.endswith(pins_digest(MEASURING_EDITION).hex()[:16])
+        return MEASURING_EDITION if is_newest else SHIM_EDITIONS[self.version]
 
     @property
     def is_revised(self) -> bool:

@@ -90,6 +90,8 @@ class JailCommand(msgspec.Struct, frozen=True, kw_only=True):
     """Read-only, executable files by path. They may hide existing files."""
     is_pinned: bool = False
     """Whether the run is deterministic. This turns off the kernel's address space randomisation."""
+    records_durations: bool = False
+    """For a container: whether the run's record says if it has measured a duration. This needs the shim."""
     returns_rewritten: bool = False
     """Whether a file is also returned if it was rewritten with identical bytes. This needs the shim."""
     inputs_target: str = ""

@@ -12,6 +12,7 @@ from typing import NamedTuple, TypeAlias
 
 from quorate.execute.sandbox import scratch
 from quorate.execute.sandbox.command import LARGE_INPUT_DATE_S, JailCommand
+from quorate.execute.sandbox.durations import record_durations
 from quorate.execute.sandbox.result_scan import store_large_files
 from quorate.execute.trees.result_trees import EntriesLeft, ResultTree, describe_result_tree, list_left_out
 from quorate.execute.trees.segment_symlinks import select_symlinks
@@ -73,19 +74,21 @@ def collect_files(
     elif command.tree:
         tree, left_out = _describe_tree(command, entries, sources, left_out, strays)
     sizes = {path: source.lstat().st_size for path, source in sources.items()}
-    if tree_entry := tree.encode_entry():
-        sizes[RECORD] = sizes.get(RECORD, 0) + len(tree_entry)
+    # What a stopped run has measured so far differs between providers.
+    durations = record_durations() if command.records_durations and not is_stopped else b""
+    if own_record := tree.encode_entry() + durations:
+        sizes[RECORD] = sizes.get(RECORD, 0) + len(own_record)
     total_bytes = printed_bytes + sum(len(path.encode()) + size for path, size in sizes.items())
     if total_bytes > command.limits.output_bytes or len(sizes) > FILES_MAX or tree.is_too_large:
         return None
     room_bytes = INLINE_TOTAL_BYTES_MAX - printed_bytes
     large = select_large_paths(sizes, room_bytes)
     contents = {path: sources[path].read_bytes() for path in sources.keys() - large}
-    if tree_entry:
-        contents[RECORD] = tree_entry + contents.get(RECORD, b"")
+    if own_record:
+        contents[RECORD] = own_record + contents.get(RECORD, b"")
     files = [RunFile(path, content) for path, content in contents.items()]
     if large:
-        if result_folder is None or (tree_entry and RECORD in large):
+        if result_folder is None or (own_record and RECORD in large):
             return None
         files.append(store_large_files({path: sources[path] for path in large}, result_folder, command.reserve_bytes))
     if files_bytes(files) > room_bytes:

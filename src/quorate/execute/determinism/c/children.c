@@ -35,9 +35,17 @@ EXPORT pid_t wait3(int *status, int options, struct rusage *usage) {
     pid_t ended = NEXT(wait3)(&own_status, options, usage);
     if (ended > 0) {
         observe_exit(own_status, ended, NULL);
+        hide_child_usage(usage);
         if (status)
             *status = own_status;
     }
+    return ended;
+}
+
+EXPORT pid_t wait4(pid_t child, int *status, int options, struct rusage *usage) {
+    pid_t ended = NEXT(wait4)(child, status, options, usage);
+    if (ended > 0)
+        hide_child_usage(usage);
     return ended;
 }
 

@@ -9,7 +9,6 @@
    true_time.c has the exceptions. */
 #include "shim.h"
 
-#include <sys/resource.h>
 #include <sys/time.h>
 #include <sys/times.h>
 #include <sys/wait.h>
@@ -21,6 +20,9 @@
    The step is a multiple of MAIN_STEP, and above a millisecond so that no rounding makes two readings equal. */
 #define OWN_STEP (1100 * MICROSECOND)
 #define OWN_STEPS_MAX 1000
+/* A tool in a container is often started by a shell. After so many readings it may be looping until a deadline, which
+   steps of a microsecond would put off for hours. So it then gets the steps of the main thread. */
+#define LOOP_READINGS 10000
 #define FOREVER (INT64_MAX / 2)
 #define POLL_MAX (50 * MILLISECOND)
 #define PACE (10 * MILLISECOND)
@@ -127,7 +129,7 @@ static int64_t polling_reading(void) {
 }
 
 static int64_t program_reading(clockid_t clock, const char *module, bool is_own, bool is_measuring) {
-    static int64_t main_steps, own_steps;
+    static int64_t main_steps, own_steps, readings;
     thread.is_polling = is_within(module, POLLING_MODULES);
     if (thread.is_polling && !thread.is_monitor && !strcmp(module, "tqdm._monitor")) {
         thread.is_monitor = true; /* it wakes every ten seconds, and nobody waits for it */
@@ -135,9 +137,10 @@ static int64_t program_reading(clockid_t clock, const char *module, bool is_own,
     }
     if (thread.is_polling)
         return polling_reading();
-    bool is_main = is_main_process && !is_side_thread && !is_within(module, EVENT_LOOPS);
+    bool is_looping = settings()->has_image && !is_side_thread && ++readings > LOOP_READINGS;
+    bool is_main = (is_main_process || is_looping) && !is_side_thread && !is_within(module, EVENT_LOOPS);
     int64_t step_ns = is_main && main_steps++ < MAIN_STEPS_MAX ? MAIN_STEP : MICROSECOND;
-    if (is_own && (is_main || !is_python()) && own_steps++ < OWN_STEPS_MAX)
+    if ((is_own || is_printing_unix_time) && (is_main || !is_python()) && own_steps++ < OWN_STEPS_MAX)
         step_ns = OWN_STEP;
     int64_t recorded_ns = (is_own || is_measuring) && (is_main || !is_python()) ? next_recorded_ns() : 0;
     raise_to(&job()->elapsed_ns, recorded_ns);
@@ -158,10 +161,12 @@ static int64_t library_reading(bool is_wall, int64_t step_ns) {
     return elapsed_ns + (library_lead_ns += step_ns);
 }
 
-static bool is_measuring(void *caller, bool has_fraction) {
-    if (call_started_ns || settings()->has_image || is_library(caller))
+static bool is_measuring(enum reading_kind kind, bool has_fraction, void *caller) {
+    if (call_started_ns || is_library(caller))
         return false;
-    return is_python() ? is_measuring_module(running_module()) : is_measuring_program(has_fraction);
+    if (is_python())
+        return is_measuring_module(running_module());
+    return settings()->has_image ? watch_image_program(kind, has_fraction, caller) : is_measuring_program(has_fraction);
 }
 
 static int64_t reading(clockid_t clock, void *caller, bool has_fraction) {
@@ -169,7 +174,7 @@ static int64_t reading(clockid_t clock, void *caller, bool has_fraction) {
     if (has_real_clock())
         return is_of_processor ? real_ns(clock) : origin_ns(clock) + tick(1);
     if (is_of_processor) {
-        if (is_measuring(caller, true))
+        if (is_measuring(PROCESSOR_READING, true, caller))
             watch_reading(PROCESSOR_READING);
         return processor_ns += MAIN_STEP;
     }
@@ -180,8 +185,9 @@ static int64_t reading(clockid_t clock, void *caller, bool has_fraction) {
         return origin_ns(clock) + library_reading(is_wall(clock), clock == CLOCK_MONOTONIC_COARSE ? 0 : MICROSECOND);
     const char *module = running_module();
     bool is_own = module && is_wall(clock) && !settings()->has_image && is_own_reading(module);
+    enum reading_kind kind = is_wall(clock) ? WALL_READING : MONOTONIC_READING;
     thread.last_reading_ns =
-        module ? program_reading(clock, module, is_own, is_measuring(caller, has_fraction)) : job()->elapsed_ns;
+        module ? program_reading(clock, module, is_own, is_measuring(kind, has_fraction, caller)) : job()->elapsed_ns;
     if (is_own)
         note_own_reading(origin_ns(clock) + thread.last_reading_ns + thread.parent_lead_ns);
     if (thread.is_polling && !is_wall(clock))

@@ -6,7 +6,7 @@
    some reading was seen in a subtraction, or in a sum for a deadline.
 
    Other programs do not show what they compute, so there a second reading counts. R has its own check in the
-   starter. */
+   starter. image_durations.c has what differs in a container. */
 #include "shim.h"
 
 #include <stdio.h>
@@ -44,7 +44,7 @@ WEAK extern struct type PyFloat_Type, PyLong_Type;
 static const char *const MEASURING_MODULES[] = {"timeit", "IPython.core.magics.execution", NULL};
 
 static operation subtract_floats, subtract_integers, subtract_dates, add_floats, add_integers;
-static bool is_printing_unix_time;
+bool is_printing_unix_time;
 
 bool is_measuring_module(const char *module) {
     return module && (starts_with_any(module, MEASURING_MODULES) || is_own_module(module));
@@ -66,18 +66,24 @@ bool is_measuring_program(bool has_fraction) {
     return is_printing_unix_time || (has_fraction && (is_own || (is_bash() && &executing && executing)));
 }
 
-static void note_duration(int64_t length_ns) {
+static void note(char kind, const char *text) {
+    (settings()->has_image ? append_in_image : append)(kind, text);
+}
+
+void note_duration(int64_t length_ns) {
     static int64_t shortest_ms = INT64_MAX;
     char text[24];
     if (length_ns / MILLISECOND >= shortest_ms)
         return;
     snprintf(text, sizeof text, "%ld", shortest_ms = length_ns / MILLISECOND);
-    append('I', text);
+    note('I', text);
 }
 
 /* A process without the starter has no such module. */
 #define TELL_STARTER(...) \
     ({ \
+        if (settings()->has_image) \
+            load_python_watcher(); \
         object *module = PyImport_ImportModule("_starter.durations"); \
         object *result = module ? PyObject_CallMethod(module, __VA_ARGS__) : NULL; \
         result ? Py_DecRef(result) : PyErr_Clear(); \
@@ -110,7 +116,7 @@ static void examine_sum(double left, double right) {
     if (!(left_scale || right_scale) || !is_measuring_module(running_module()))
         return;
     if (!is_explained)
-        append('Y', "");
+        note('Y', "");
     is_explained = true;
     if (left_scale == right_scale && (left < 0) != (right < 0))
         TELL_STARTER("note_numbers", "d", __builtin_fabs(left + right) / left_scale);
@@ -166,7 +172,7 @@ void watch_reading(enum reading_kind kind) {
     } else if (is_python()) {
         watch_arithmetic();
         if (kind == MONOTONIC_READING && ++monotonic_count == 2)
-            append('J', "");
+            note('J', "");
         /* After a loop, only this version subtracts numbers without asking their type even the first time. */
         if (count++ && &Py_Version && Py_Version >> 16 == 0x030B)
             Py_AddPendingCall(examine_running_code, NULL);

@@ -1,5 +1,4 @@
-/* What the shim knows of CPython 3.6 and newer, or 3.13 and newer in a container. In any other program, these weak
-   symbols are null. */
+/* What the shim knows of CPython 3.6 and newer. In any other program, these weak symbols are null. */
 #include "shim.h"
 
 #include <link.h>
@@ -40,7 +39,7 @@ static const struct link_map *file_with(void *code) {
 }
 
 bool is_python(void) {
-    return PyThreadState_GetUnchecked || (_PyThreadState_UncheckedGet && !settings()->has_image);
+    return PyThreadState_GetUnchecked || _PyThreadState_UncheckedGet;
 }
 
 bool is_interpreter(void *caller) {
@@ -99,6 +98,8 @@ bool is_own_module(const char *module) {
     const char *path = file ? PyUnicode_AsUTF8(file) : NULL;
     if (file && !path)
         PyErr_Clear();
+    if (path && settings()->has_image)
+        return !is_installed(path);
     return path ? !starts_with_any(path, LIBRARY_FOLDERS) : !strcmp(module, "__main__");
 }
 

@@ -7,8 +7,7 @@
    Where the kernel answers a null pointer with EFAULT, a replacement must do so too. Programs rely on it: the OpenBLAS
    of numpy 1.15 passes null to sched_getaffinity while it is loaded.
 
-   A container (`has_image`) gets either this shim or the first one, depending on what its providers offer. So its clock,
-   its seeds and its allocations must follow the rules of the first shim. */
+   A container (`has_image`) has no starter and may run any program, so most rules for single programs skip it. */
 #pragma once
 #include "kernel.h"
 
@@ -16,6 +15,7 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
@@ -159,6 +159,15 @@ bool is_measuring_module(const char *module);
 bool is_measuring_program(bool has_fraction);
 enum reading_kind { WALL_READING, MONOTONIC_READING, PROCESSOR_READING };
 void watch_reading(enum reading_kind kind);
+extern bool is_printing_unix_time;
+void note_duration(int64_t length_ns);
+
+/* image_durations.c */
+void append_in_image(char kind, const char *text);
+void load_python_watcher(void);
+bool is_installed(const char *path);
+void hide_child_usage(struct rusage *usage);
+bool watch_image_program(enum reading_kind kind, bool has_fraction, void *caller);
 
 /* waits.c */
 long futex(long word, int operation, long value, const struct timespec *timeout, long other, long mask, void *caller);
