@@ -44,7 +44,7 @@ UNTIL = "import time\nstart = time.monotonic()\nwhile time.monotonic() - start <
 def image(tmp_path_factory: pytest.TempPathFactory) -> Path:
     require_containers()
     library = Path(sysconfig.get_path("stdlib"))
-    patterns = ("*.py", "encodings/*.py", "collections/*.py", "re/*.py", "lib-dynload/*")
+    patterns = ("*.py", "encodings/*.py", "collections/*.py", "re/*.py", "importlib/*.py", "lib-dynload/*")
     files = (file for pattern in patterns for file in library.glob(pattern))
     modules = (entry(f"usr/lib/{library.name}/{file.relative_to(library)}", file.read_bytes()) for file in files)
     scripts = layer(
