@@ -10,20 +10,26 @@ from typing import NamedTuple
 from quorate.jobs.requester.check_budget import estimate_cost_micro
 from quorate.jobs.requester.check_state import list_pending, read_terms
 from quorate.jobs.requester.state import JobState, Reviewed, Slot
-from quorate.jobs.requester.timeouts import OPEN_MS
+from quorate.jobs.requester.timeouts import OPEN_MS, phase_deadline
 from quorate.market.slot_waits import TRANSFER_MS
 from quorate.model.agreement import RosterEntry
 from quorate.model.units import Millis, NodeId
-from quorate.verify.check.asking import Pace, choose_operators
+from quorate.verify.check.asking import Pace, avoid_crowded, choose_operators
 from quorate.verify.check.counting import Check
 
 LEAD_CHOICES = 4
 """The lead is one of the first operators of the escrow's draw, so that an eager one does not read every input."""
+LOAD_MIN = 4
+"""This many runs are added to each load, so that a small machine does not lead only because it is idle."""
+CROWDED_FACTOR = 1.6
+"""A confirmer with this multiple of the pool's load, for its weight, would end a batch long after the others."""
 LATE_MS_MIN = 10_000
 LATE_FACTOR = 3
 """A member is passed over once it has taken this many times as long as the slowest one that has finished."""
-PATIENCE_FACTOR = 10
-"""For this many times as long as a run, a job of a batch waits for sleepers, and any job for an earlier check."""
+PATIENCE_FACTOR = 30
+"""For at most this many times as long as a run, a job of a batch waits for sleepers."""
+HOLD_FACTOR = 10
+"""For this many times as long as a run, a result waits for an earlier check if the whole pool is awake."""
 
 
 class Outlook(NamedTuple):
@@ -75,20 +81,43 @@ def _choose_leads(state: JobState, outlook: Outlook, event: Reviewed) -> list[st
 
 
 def _choose_confirmers(state: JobState, check: Check, outlook: Outlook, event: Reviewed, now: Millis) -> list[str]:
-    asleep = outlook.remaining - outlook.available.keys() - outlook.expected
-    pace = _select_pace(state, check, event, now)
+    # A member that is present and late may never start, so no patience is spent on it.
+    present = {state.operator_of(slot.member) for slot in list_pending(state) if not slot.away_ms}
+    asleep = outlook.remaining - outlook.available.keys() - present
+    pace = _select_pace(state, check, event, now, has_sleepers=bool(asleep))
     chosen = choose_operators(check, outlook.available, outlook.expected, asleep, pace)
+    if chosen:
+        chosen = avoid_crowded(check, chosen, outlook.available, outlook.expected, _find_crowded(state, outlook, event))
     if estimate_cost_micro(state, len(outlook.expected) + len(chosen)) <= state.value.core.budget_micro:
         return chosen
     return choose_operators(check, outlook.available, outlook.expected, asleep, "patient")
 
 
-def _select_pace(state: JobState, check: Check, event: Reviewed, now: Millis) -> Pace:
-    first_ms = min(slot.opened_ms for slot in state.current.slots if slot.opening)
-    is_overdue = now > first_ms + max(LATE_MS_MIN, PATIENCE_FACTOR * _measure_longest_ms(state))
+def _select_pace(state: JobState, check: Check, event: Reviewed, now: Millis, *, has_sleepers: bool) -> Pace:
     if check.find_confirmers(check.list_agreeing(check.claims[check.lead])):  # only an earlier check holds it back
-        return "urgent" if is_overdue else "patient"
-    return "patient" if event.is_feeding and not is_overdue else "prompt"
+        # If that one waits for sleepers, it will soon pass them over, which frees all results behind it for nothing.
+        factor = 2 * PATIENCE_FACTOR if has_sleepers else HOLD_FACTOR
+        return "urgent" if _has_waited(state, factor, now) else "patient"
+    return "patient" if event.has_other_work and not _has_waited(state, PATIENCE_FACTOR, now) else "prompt"
+
+
+def _has_waited(state: JobState, factor: int, now: Millis) -> bool:
+    """Return whether the first claim is `factor` runs old, or half of the time that the job had left has passed."""
+    first_ms = min(slot.opened_ms for slot in state.current.slots if slot.opening)
+    wait_ms = max(LATE_MS_MIN, factor * _measure_longest_ms(state))
+    return now > first_ms + min(wait_ms, (phase_deadline(state) - first_ms) // 2)
+
+
+def _find_crowded(state: JobState, outlook: Outlook, event: Reviewed) -> set[str]:
+    """Return the available operators that have far more than their share, and a waiting run for each running one."""
+    awake = [entry for entry in state.order if entry.can_be_asked and not event.is_absent(entry.provider)]
+    usual = sum(event.loads.get(entry.provider, 0) for entry in awake) / sum(entry.weight for entry in awake)
+    return {
+        operator
+        for operator, entry in outlook.available.items()
+        if (load := event.loads.get(entry.provider, 0)) > CROWDED_FACTOR * usual * entry.weight
+        and 0 < 2 * event.running.get(entry.provider, 0) <= load
+    }
 
 
 def _is_expected(state: JobState, slot: Slot, event: Reviewed, now: Millis) -> bool:
@@ -116,4 +145,4 @@ def _measure_longest_ms(state: JobState) -> int:
 
 
 def _measure_load(entry: RosterEntry, event: Reviewed) -> float:
-    return event.loads.get(entry.provider, 0) / entry.weight
+    return (LOAD_MIN + event.loads.get(entry.provider, 0)) / entry.weight

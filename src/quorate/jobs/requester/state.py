@@ -511,8 +511,8 @@ class Decided(msgspec.Struct, frozen=True):
 class Reviewed(msgspec.Struct, frozen=True, kw_only=True):
     """What the node knows beyond one undecided check.
 
-    `loads` counts its unfinished assignments at each provider, and `running` those that have started. `is_feeding`
-    means that other jobs of the user still wait for their leads, so that a wait for sleepers delays nothing.
+    `loads` counts its unfinished assignments at each provider, and `running` those that have started. If the user
+    `has_other_work` that is running or must wait for sleepers, a wait of this job probably delays nothing.
     """
 
     distrusted: frozenset[str]
@@ -520,7 +520,7 @@ class Reviewed(msgspec.Struct, frozen=True, kw_only=True):
     is_absent: Callable[[NodeId], bool]
     loads: Mapping[NodeId, int]
     running: Mapping[NodeId, int]
-    is_feeding: bool
+    has_other_work: bool
 
 
 class CancelAsked(msgspec.Struct, frozen=True):

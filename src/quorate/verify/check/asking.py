@@ -39,3 +39,15 @@ def choose_operators(
     if confirmers and len(by_order) <= missing:
         return [one for one in by_order if one in available]
     return by_majority
+
+
+def avoid_crowded(
+    check: Check, chosen: list[str], available: Collection[str], expected: Collection[str], crowded: Collection[str]
+) -> list[str]:
+    """Return confirmers that are not `crowded` in place of the `chosen` ones, if that costs at most one further run."""
+    if set(crowded).isdisjoint(chosen):
+        return chosen
+    hoped = check.list_agreeing(check.claims[check.lead]).union(expected)
+    confirmers = check.find_confirmers(hoped | set(available).difference(crowded))
+    others = [one for one in confirmers if one not in hoped]
+    return others if 0 < len(others) <= len(chosen) + 1 else chosen

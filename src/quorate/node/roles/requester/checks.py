@@ -22,10 +22,12 @@ from quorate.node.retention.expiry_index import YEAR_DAYS
 from quorate.node.roles.requester.buying.market_state import MarketState
 from quorate.node.state_machines import Machines
 from quorate.verify.check import user_checks
-from quorate.verify.check.counting import judge
+from quorate.verify.check.counting import Check, Verdict, judge
 from quorate.verify.check.user_checks import UserChecks
 
 ROWS = "distrust"
+BATCH_RUNS_MIN = 3
+"""A user's batch counts as under way while so many runs of its other checks have started. One check has fewer."""
 
 
 class _Distrust(msgspec.Struct, frozen=True):
@@ -35,10 +37,11 @@ class _Distrust(msgspec.Struct, frozen=True):
 
 
 class _Work(msgspec.Struct, frozen=True):
-    """The providers that owe one check a claim, and those of them that have started."""
+    """The providers that owe one check a claim, and those of them that have started. A check that `is_stuck` cannot
+    end until sleepers return."""
 
     user: NodeId
-    has_lead: bool
+    is_stuck: bool
     pending: tuple[NodeId, ...]
     running: tuple[NodeId, ...]
 
@@ -53,7 +56,9 @@ class Checks:
         self._work: dict[bytes, _Work] = {}
         self._loads = Counter[NodeId]()
         self._running = Counter[NodeId]()
-        self._leadless = Counter[NodeId]()
+        self._busy = Counter[NodeId]()
+        self._scanned: dict[NodeId, bool] = {}
+        """The users whose held results are known to be still held, so that a review need not scan all open checks."""
 
     def _restore(self, turn: Turn) -> None:
         """Reopen the checks in the order of their first claims."""
@@ -71,9 +76,7 @@ class Checks:
         job, user = state.job_id, state.value.core.requester
         known = self._get(user)
         if check := read_check(state):
-            known = user_checks.record(known, job, check)
-            known, verdicts = user_checks.release(known) if judge(known.open[job]) else (known, {})
-            self._put(user, known, turn)
+            known, verdicts = self._update(user, job, check, turn)
             for decided, verdict in verdicts.items():
                 self._jobs.step(decided, Decided(verdict), turn)
             if job in verdicts:
@@ -84,9 +87,26 @@ class Checks:
             is_absent=self._is_absent,
             loads=self._loads,
             running=self._running,
-            is_feeding=self._leadless[user] > 0,
+            has_other_work=self._busy[user] - _count_busy(self._work.get(job)) >= BATCH_RUNS_MIN,
         )
         self._jobs.step(job, event, turn)
+
+    def _update(self, user: NodeId, job: bytes, check: Check, turn: Turn) -> tuple[UserChecks, dict[bytes, Verdict]]:
+        """Record the check. Only a new verdict or the end of a check can release a result."""
+        known = self._get(user)
+        before = known.open.get(job)
+        is_same = before and before == msgspec.structs.replace(check, distrusted=check.distrusted | before.distrusted)
+        if not is_same:
+            known = user_checks.record(known, job, check)
+            self._put(user, known, turn)
+        if (is_same and user in self._scanned) or not judge(known.open[job]):
+            return known, {}
+        known, verdicts = user_checks.release(known)
+        if verdicts:
+            self._put(user, known, turn)
+        else:
+            turn.put(self._scanned, user, True)
+        return known, verdicts
 
     def note_state(self, state: JobState, turn: Turn) -> None:
         """Count the job's assignments, and close its check if it has ended without a verdict."""
@@ -106,7 +126,7 @@ class Checks:
             if work is not None:
                 _add(self._loads, work.pending, sign)
                 _add(self._running, work.running, sign)
-                _add(self._leadless, () if work.has_lead else (work.user,), sign)
+                _add(self._busy, (work.user,), sign * _count_busy(work))
         if after is not None:
             self._work[job] = after
 
@@ -128,6 +148,8 @@ class Checks:
             self._node.expiry_index.rows.put(ROWS, user, pack(distrust))
             self._node.expiry_index.use([(ROWS, user)], YEAR_DAYS)
             turn.saves_side_rows = True
+        if len(known.open) < len(self._get(user).open):
+            turn.drop(self._scanned, user)
         if known.open:
             turn.put(self._users, user, known)
         else:
@@ -148,10 +170,15 @@ def _describe_work(state: JobState) -> _Work | None:
     pending = list_pending(state) if state.rounds else []
     return _Work(
         user=state.value.core.requester,
-        has_lead=state.check.lead is not None,
+        is_stuck=bool(state.check.awaited),
         pending=tuple(slot.member for slot in pending),
         running=tuple(slot.member for slot in pending if slot.started_ms and not slot.away_ms),
     )
+
+
+def _count_busy(work: _Work | None) -> int:
+    """One check that is stuck delays its batch whatever the others do."""
+    return len(work.running) + BATCH_RUNS_MIN * work.is_stuck if work else 0
 
 
 def _add(counts: Counter[NodeId], keys: Iterable[NodeId], amount: int) -> None:
