@@ -15,6 +15,7 @@ import dataclasses
 import json
 from random import Random
 from typing import NamedTuple
+from unittest.mock import patch
 
 from msgspec.structs import replace
 from tests.world.market import busy_pool
@@ -31,6 +32,7 @@ from quorate.jobs.requester.state import JobState
 from quorate.model.claim import Commit
 from quorate.model.runs.trap import RunStatus
 from quorate.model.serialization.codec import decode
+from quorate.node import node
 from quorate.verify.check.odds import compute_odds
 
 STRATEGIES = {
@@ -48,6 +50,8 @@ STRATEGIES = {
 }
 RING = frozenset(f"operator-{int(name[1:])}" for name in COLLUDERS)
 BURST_S, NIGHT_S = 2 * HOUR_S, 12 * HOUR_S
+BEAT_MS = 1_900
+"""Waiting costs most of the processor time. A member that is silent for two seconds would be sent its job again."""
 
 
 class Trial(NamedTuple):
@@ -166,7 +170,7 @@ class Colluder(Machine):
 
 
 async def sleep_for_a_night(world: World, name: str) -> None:
-    await asyncio.sleep(HOUR_S / 2)
+    await asyncio.sleep(1)  # any later, and all leads of a small batch would have begun
     await world.computers[name].kill()
     await asyncio.sleep(NIGHT_S)
     await world.computers[name].start()
@@ -205,7 +209,8 @@ def run_trial(trial: Trial) -> Figures:
 
     cast = busy_pool.make_cast(trial.condition, record)
     cast = dataclasses.replace(cast, guests=make_engine, nodes=1, providers=trial.operators)
-    with busy_pool.less_cpu_time(), busy_pool.scaled_limits():
+    rarer_beats = patch.multiple(node, HEARTBEAT_MS=BEAT_MS, PEER_POLL_MS=BEAT_MS)
+    with busy_pool.less_cpu_time(), busy_pool.scaled_limits(), rarer_beats:
         play(story, seed=trial.seed, cast=cast, longest_s=2_000 * HOUR_S)
     return found[0]
 
