@@ -111,7 +111,7 @@ func (e *exam) agreedInCheck(round ballot, groups [][]id) []id {
 	})
 	lead := openers[max(0, posted)]
 	isDisputed := len(groups) > 1 || !slices.Contains(best, lead)
-	if e.check.IsEnough(len(best), isDisputed) || posted >= 0 && !isDisputed && e.check.IsConfirmed(lead, best) {
+	if e.check.IsEnough(len(best), len(groups) > 1) || posted >= 0 && !isDisputed && e.check.IsConfirmed(lead, best) {
 		return best
 	}
 	return nil

@@ -59,6 +59,7 @@ from quorate.receipt.trust_assumptions import (
     list_kind_caveats,
 )
 from quorate.verify import methods
+from quorate.verify.check.requirements import FURTHER_READERS
 from quorate.verify.methods import method_of, uses_check
 
 PROGRAM_SEEN = "Program and arguments are not sealed: the requester's node and every assigned provider can read them."
@@ -374,9 +375,7 @@ def _describe_check_readers(core: JobCore, pool: int) -> str:
     if pool <= core.proof.replicas:
         return f"They belong to {pool} operators."
     limit = "" if core.demands.operators else "; --operators limits them"
-    return (
-        f"They belong to {core.proof.replicas} operators, but up to all {pool} in a dispute or if some are away{limit}."
-    )
+    return f"They belong to {core.proof.replicas} operators, but up to all {pool} {FURTHER_READERS}{limit}."
 
 
 def _describe_price_bond(request: MatchRequest, proof: Proof) -> tuple[str, ...]:

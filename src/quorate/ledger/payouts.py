@@ -29,7 +29,7 @@ from quorate.crypto.digests import value_digest
 from quorate.ledger.ballots import Ballot, Ballots, JudgedTerms, Seat, Verify, gather_ballots
 from quorate.ledger.rule import BlockContext
 from quorate.ledger.status_codes import Status, refuse_if
-from quorate.market.pricing import Usage, attempt_pay, billed, billed_split, cap_padding, member_pay
+from quorate.market.pricing import Usage, attempt_pay, billed, billed_dispute, billed_split, cap_padding, member_pay
 from quorate.model.claim import Opening, Vote
 from quorate.model.settlement import CallSettled, Payment, ReputationEvent, Settlement
 from quorate.model.signing.signed_statements import Signed
@@ -204,7 +204,8 @@ def _pay_split_vote(terms: JudgedTerms, ballots: Ballots, ruling: Judgement) -> 
         openings = (seat.opening for seat in ballot.seats if seat.opening and seat.member in round_tally.dissented)
         if not (voters := list_split_voters(agreement, openings)):
             continue
-        usage = billed_split([voter.body for voter in voters], method_of(agreement.proof).places)
+        bodies = [voter.body for voter in voters]
+        usage = billed_dispute(bodies) if terms.check else billed_split(bodies, method_of(agreement.proof).places)
         prices = {voter.member: _compute_price_due(terms, voter.member, usage) for voter in list_leading_voters(voters)}
         is_last = ballot.number == agreement.rounds or is_scattered(agreement, voters)
         is_whole = ballot.close is not None and not round_tally.silent  # otherwise an opening may be missing

@@ -19,6 +19,7 @@ from collections import defaultdict, deque
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from itertools import islice
+from statistics import median_low
 from types import MappingProxyType
 from typing import NamedTuple
 
@@ -186,10 +187,13 @@ def _match_check(request: MatchRequest, valid: Sequence[Listing], scores: Scores
     usable = {key: last for key, one in scores.absentees.items() if (last := one.get_usable_offer(request.now_ms))}
     listings = (*valid, *usable.values())
     awake = {_provider(item) for item in valid if not scores.absence(_provider(item))}
+    answers_ms = {key: answer_ms for key, answer_ms in scores.answer_ms.items() if key in awake}
+    # Sleepers count as near as the median, or else a full roster would follow whoever is awake.
+    assumed_ms = dict.fromkeys(map(_provider, listings), median_low(answers_ms.values())) if answers_ms else {}
     patient = scores._replace(
         reputation={**{key: one.reputation for key, one in scores.absentees.items()}, **scores.reputation},
         absence=lambda provider: "",
-        answer_ms={key: answer_ms for key, answer_ms in scores.answer_ms.items() if key in awake},
+        answer_ms=assumed_ms | answers_ms,
         experience=Scores({}, {}).experience,  # distrust takes the place of private scores
     )
     passed, removed, _ = _filter_offers(request, listings, patient)

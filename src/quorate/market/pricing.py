@@ -139,6 +139,12 @@ def billed_split(votes: Sequence[ClaimBody], places: int) -> Usage:
     return Usage(middle([billed_fuel([body]) for body in votes] + [0] * (places - len(votes))))
 
 
+def billed_dispute(votes: Sequence[ClaimBody]) -> Usage:
+    """Return the usage to bill for a check that ends undecided: the lowest fuel of any result. Most of its few claims
+    may be false, and bill enough to exhaust the budget."""
+    return Usage(min(billed_fuel([body]) for body in votes))
+
+
 def billed(agreed: Sequence[ClaimBody], meter: Meter) -> Usage:
     """Return the usage that each agreeing member is paid for. Seconds and sizes are not voted on, so medians count."""
     seconds = min(middle(body.seconds for body in agreed), meter.seconds_max)

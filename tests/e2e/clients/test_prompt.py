@@ -170,7 +170,7 @@ def test_a_script_gives_what_python_gives_between_two_lines_of_ours(run: Cli) ->
     assert (done.code, done.out) == (0, subprocess.check_output([sys.executable, "sales.py"], text=True))
     assert table == Path("by_region.csv").read_bytes()
     sealed, further, end = done.err.splitlines()
-    assert further.strip() == "up to all 4 in a dispute, or if some are away; --operators limits them"
+    assert further.strip() == "up to all 4 in a dispute, or if some are away or slow; --operators limits them"
     assert re.fullmatch(r"sealed   sales.py, sales.csv \(.*\); only the 3 operators that run it can read them", sealed)
     assert re.fullmatch(
         r"done     in .*s; 3 of [34] agree.*; (0\.\d+ credits|not paid yet); new file by_region.csv", end

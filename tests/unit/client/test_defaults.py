@@ -118,3 +118,21 @@ def test_files_for_a_program_without_imports_are_refused() -> None:
 def test_a_workspace_is_never_public_by_accident() -> None:
     with pytest.raises(InvalidField, match="who may read"):
         Builder().wasm(GUESTS / "csv_total.wasm").workspace(NO_WORKSPACE).build()
+
+
+def test_a_default_limit_leaves_out_at_most_a_quarter_of_the_pool() -> None:
+    assert within_offers(run().build(), offers(*(256,) * 7, *(128,) * 5)).limits.memory_bytes == 128 * MIB
+    assert within_offers(run().build(), offers(*(256,) * 9, *(128,) * 3)).limits.memory_bytes == 256 * MIB
+
+
+def test_only_a_default_budget_grows_for_a_dispute() -> None:
+    twelve = offers(*(2048,) * 12)
+    assert within_offers(run().build(), twelve).spare_micro > 0
+    assert within_offers(run().budget(5_000_000).build(), twelve).spare_micro == 0
+
+
+@pytest.mark.parametrize(("option", "value"), [("buy", "auction"), ("bond", 1_000_000), ("privacy", "padded")])
+def test_the_builder_votes_on_what_it_cannot_check(option: str, value: object) -> None:
+    builder = Builder().wasm(GUESTS / "csv_total.wasm").private_input(b"a").with_ownership_proof()
+    proof = getattr(builder, option)(value).build().proof
+    assert (proof.method, proof.threshold, proof.replicas) == ("quorum", 3, 4)

@@ -518,3 +518,22 @@ def test_no_agreement_costs_more_than_its_budget(prices: list[tuple[int, int]], 
         assert answer.needed_micro > budget
         again = match(request(budget_micro=answer.needed_micro), listings, standing(listings))
         assert isinstance(again, Match)
+
+
+CHECK = Proof(method="confirm", replicas=3, threshold=0, one_in=1)
+
+
+@pytest.mark.parametrize(("base_micro", "budget_micro"), [(10**6, 10**9), (700, 1_500)], ids=["dear", "over budget"])
+def test_an_operator_that_a_check_cannot_pay_stays_in_its_pool(base_micro: int, budget_micro: int) -> None:
+    """Otherwise colluders could underbid the others, and be left alone."""
+    offers = [listing(at, prices=prices_of(base=100 if at < 5 else base_micro, mega_fuel=10)) for at in range(1, 7)]
+    roster = found(request(proof=CHECK, budget_micro=budget_micro), offers).roster
+    assert [entry.can_be_asked for entry in roster.entries] == [True] * 4 + [False] * 2
+
+
+def test_the_full_pool_of_a_check_does_not_depend_on_who_is_away() -> None:
+    offers = [listing(at) for at in range(1, 81)]
+    awake = standing(offers)._replace(answer_ms=dict.fromkeys(map(node, range(1, 81)), 5))
+    at_night = awake._replace(absence=lambda provider: "is silent" * (provider[0] % 2))
+    pools = (found(request(proof=CHECK), offers, scores).roster for scores in (awake, at_night))
+    assert len(set(pools)) == 1

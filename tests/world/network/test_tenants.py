@@ -259,3 +259,16 @@ def test_people_invitations_and_tokens_fill_their_places_and_no_more(monkeypatch
             await owner.new_token("second", ["jobs:read"], tenant="research")
 
     play(story, providers=1)
+
+
+@pytest.mark.slow
+def test_a_tenants_day_must_cover_all_that_a_check_can_grow_to() -> None:
+    async def story(world: World) -> None:
+        ann, owner = await person(world, "ann", "research"), world.customers[0].access
+        draft = world.draft(b"abc", "confirm")
+        quote = await ann.client.quote(draft)
+        await owner.set_tenant("research", spend_day_micro=quote.most_micro - 1)
+        with pytest.raises(errors.QuotaReached, match="spend_day"):
+            await ann.client.submit(draft)
+
+    play(story, providers=8)

@@ -44,7 +44,7 @@ function talliedCheck(check: Check, { round, seats, received }: Ballot): v.Tally
   const posted = opened.find(({ commitment }) => same(commitment, check.drawn?.commitment));
   const isDisputed = groups.length > 1 || !best.includes(posted ?? opened[0]);
   const stands =
-    best.length >= countEnough(check.pool.length, check.copies, check.allowsThinPool && !isDisputed) ||
+    best.length >= countEnough(check.pool.length, check.copies, check.allowsThinPool && groups.length < 2) ||
     (posted && !isDisputed && isConfirmed(check, operatorsOf(check, [posted])[0], operatorsOf(check, best)));
   const winners = stands && received.length ? best : [];
   return {
@@ -137,9 +137,9 @@ function withSplitPaid(terms: Terms, ballots: readonly Ballot[], rounds: readonl
       if (!among(leading, due.account)) return due;
       const offered = terms.prices.get(hex(due.account))!;
       const bills = voters.map(({ claim }) => priceOfFuel(offered, fuelOf(claim!)));
-      while (bills.length < methodOf(terms.agreement.proof).places) bills.push(offered.base_micro);
-      const middle = bills.sort(ascending)[(bills.length - 1) >> 1];
-      return { ...due, reason: "price", amount_micro: min(middle, terms.agreement.price_max_micro) };
+      while (!terms.check && bills.length < methodOf(terms.agreement.proof).places) bills.push(offered.base_micro);
+      const bill = bills.sort(ascending)[terms.check ? 0 : (bills.length - 1) >> 1];
+      return { ...due, reason: "price", amount_micro: min(bill, terms.agreement.price_max_micro) };
     });
   }
   return dues;

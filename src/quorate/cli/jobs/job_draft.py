@@ -43,6 +43,7 @@ from quorate.publishing.saved_command import SavedCommand
 from quorate.scripts.named_limits import require_amount, require_amounts, require_milliseconds
 from quorate.scripts.steps.job_step import is_step
 from quorate.verify.check.counting import COPIES
+from quorate.verify.check.requirements import FURTHER_READERS
 from quorate.verify.methods import CHECK, OWN, VOTE, choose_proof, method_named, uses_check
 
 STANDARD_INPUT = Path("-")
@@ -262,7 +263,7 @@ def _describe_readers(options: JobOptions) -> str:
     if is_plain and options.proof in (None, CHECK) and count != 1 and options.threshold is None:
         further = "the others that you named" if options.operators else "all others, unless --operators limits them"
         readers = tier.words.note.format(providers=f"the {count or COPIES} operators that run it")
-        words = f"{readers}; in a dispute, or if some are away, so may {further}" if tier.wraps_keys else readers
+        words = f"{readers}; {FURTHER_READERS}, so may {further}" if tier.wraps_keys else readers
     elif options.proof in (None, VOTE) and not (options.one_in or tier.enclave):
         providers = f"the {count or QUORUM.replicas} providers that run it"
         words = tier.words.note.format(providers="the provider that runs it" if count == 1 else providers)

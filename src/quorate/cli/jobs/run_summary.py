@@ -27,6 +27,7 @@ from quorate.model.runs.workspace import PACKAGES, RUN_INPUT, RunInput
 from quorate.model.serialization.codec import decode
 from quorate.model.shares.mpc_session import TWO_CAN_READ
 from quorate.privacy.tiers import tier_in_view
+from quorate.verify.check.requirements import FURTHER_READERS
 from quorate.verify.methods import method_named, method_of, uses_check
 
 if TYPE_CHECKING:
@@ -102,7 +103,7 @@ def announce(draft: Draft, quote: Quote) -> None:
     render.note_field("sealed" if draft.private else "public", sent_line(draft, seals_program=quote.seals_program))
     pool = len({offer.operator for offer in quote.offers})
     if draft.private and uses_check(draft.proof) and pool > draft.proof.replicas:
-        further = f"up to all {pool} in a dispute, or if some are away"
+        further = f"up to all {pool} {FURTHER_READERS}"
         render.note_field("", further if draft.demands.operators else f"{further}; --operators limits them")
     if quote.bond_fees_micro:
         render.note_field(

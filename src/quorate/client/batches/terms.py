@@ -7,6 +7,7 @@ import dataclasses
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted
 from quorate.model.responses.views import JobView, Quote
+from quorate.verify.check.requirements import FURTHER_READERS
 from quorate.verify.methods import uses_check
 
 SEGMENTS_DEFAULT = 10
@@ -59,7 +60,7 @@ def describe_readers(quote: Quote, draft: Draft) -> str:
     """Return how many operators may come to read the input of a check, or "" if no more than its first ones."""
     if not (uses_check(draft.proof) and draft.private and quote.risk) or quote.risk.operators <= draft.proof.replicas:
         return ""
-    further = f"up to all {quote.risk.operators} in a dispute, or if some are away"
+    further = f"up to all {quote.risk.operators} {FURTHER_READERS}"
     return f"{draft.proof.replicas} operators can read each input, and {further}"
 
 

@@ -74,8 +74,8 @@ class AskedLimits(NamedLimits, frozen=True, kw_only=True):
         return ResourceLimits(**(usual | self.named))
 
     def of_model(self) -> AskedLimits:
-        """Return the limits for a model's job: a short time, and only the fuel for that time. Its single provider
-        reports its usage unchecked, so the fuel limit bounds what a dishonest provider can charge."""
+        """Return the limits for a model's job: a short time, and only the fuel for that time. Providers
+        report their usage unchecked, so the fuel limit bounds what a dishonest provider can charge."""
         ResourceLimits(**self.named)  # validates the values
         run_ms = self.run_ms or min(DAY_MS, max(DEFAULT_LIMITS.run_ms, (self.fuel or 0) // FUEL_PER_MS_SLOW))
         return msgspec.structs.replace(self, run_ms=run_ms, fuel=self.fuel or min(DAY_MS, run_ms) * FUEL_PER_CPU_MS)
@@ -234,9 +234,9 @@ def _enough(needed: int, offers: Sequence[OfferLine]) -> int:
 
 
 def enough_operators(needed: int, operators: int) -> int:
-    """Return how many operators must be able to meet a default. It is a majority, because otherwise a few colluders
-    could offer higher limits than the others, and so get every place in every job."""
-    return max(needed, operators // 2 + 1)
+    """Return how many operators must be able to meet a default. The others leave the job's pool, so with a bare
+    majority, colluders could double their share by offering more. With all, one operator could lower every default."""
+    return max(needed, operators // 2 + 1, 3 * operators // 4)
 
 
 def _operators(offers: Sequence[OfferLine]) -> int:

@@ -23,7 +23,7 @@ AMPLE_STORAGE_BYTES = 4096 * MIB
 
 
 def raise_to_offers(draft: Draft, offers: Sequence[OfferLine], caps: JobLimits) -> Draft:
-    """Raise the draft's limits to the memory and storage that enough operators offer. Enough is a majority, and if
+    """Raise the draft's limits to the memory and storage that enough operators offer. Enough is most of them, and if
     possible one more than the job needs, so that a failed member can still be replaced."""
     if not kind_of(draft.program).allows_large(draft.program) or not (offers := select_usable_offers(draft, offers)):
         return draft

@@ -38,6 +38,11 @@ def _suits_check(rest: Mapping[str, Any]) -> bool:
     return not (rest.get("privacy") or rest.get("buy") or ("demands" in rest and rest["demands"].bond_micro))
 
 
+def _is_voted(rest: Mapping[str, Any]) -> bool:
+    """Return whether a job that cannot have a check gets a vote even without the defaults of `quorate run`."""
+    return rest.get("privacy", ()) in ((), ("padded",))
+
+
 class RequestedProof(NamedTuple):
     """The user's proof options. A spot check reruns one job in `one_in`. `rest` holds the draft's other fields."""
 
@@ -87,6 +92,7 @@ class RequestedProof(NamedTuple):
             return OWN, ()
         is_open = is_everyday and self.replicas is None and not self.threshold
         if name is None and not _suits_check(rest):
+            is_open = is_open or (_is_voted(rest) and self.replicas is None and not (self.threshold or self.one_in))
             name = QUORUM.method if is_open or (self.replicas or 1) > 1 else DEFAULT_FOR_ONE
         if is_open and name in (None, CONFIRM.method, QUORUM.method):
             proof = QUORUM if name == QUORUM.method else CONFIRM

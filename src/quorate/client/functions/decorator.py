@@ -92,9 +92,8 @@ def job(
 ) -> Any:
     """Decorate a function so that each call of it runs as a job on the network.
 
-    By default, the arguments and files are encrypted for the providers that run the job, four providers run it, and
-    three of them must agree on the result. Limits apply to each call. Amounts are in micro-credits (1,000,000 are one
-    credit).
+    By default, the arguments and files are encrypted for the providers that run the job, and three operators must agree
+    on the result. Limits apply to each call. Amounts are in micro-credits (1,000,000 are one credit).
 
     Args:
         function: The function to decorate. Omit it to pass options: `@quorate.job(...)`.
@@ -130,8 +129,8 @@ def job(
             trust. Requires `allow=["untested-enclave"]`.
         proof: How the result is checked; see `Builder.proof`.
             Default: your own node runs the job if it can;
-            otherwise `quorum`, a vote among the providers.
-        replication: How many providers run the job. Default: 4, or fewer if the network has fewer that fit.
+            otherwise `confirm`, the check by other operators.
+        replication: How many runs must agree at least. Default: 3.
         operators: The names of the only operators that may run the job. Default: any operator.
         budget: The maximum that may be held in escrow for a job, in micro-credits. Default: 100,000,000 (100 credits).
         bond: What each provider loses if a jury refutes its result, in micro-credits. You pay each drawn provider a

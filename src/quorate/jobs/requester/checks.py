@@ -334,14 +334,18 @@ def _end_for_budget(state: JobState, places: int, now: Millis) -> JobStep:
     check = read_check(state)
     why = "the results differ" if check and check.is_disputed else "the result is not confirmed yet"
     needed_micro = max(places, check.enough if check else 0) * place_micro(state.terms)
+    # A default for the fuel would grow with the budget, and fill it again.
     detail = (
         f"{why}, and the budget of {in_credits(state.value.core.budget_micro)} does not cover another run; fix: pass "
-        f"--budget {needed_micro} (micro-credits)"
+        f"--budget {needed_micro} (micro-credits) and --fuel {state.value.core.limits.fuel}"
     )
     return endings.give_up(state, now, ending="rejected", error="JobRejected", detail=detail)
 
 
 def _on_tick_while_delivering(state: JobState, event: JobEvent, now: Millis) -> JobStep:
+    state, effects = endings.complete_if_delivered(state, now)
+    if state.stage != "delivering":
+        return state, effects
     return endings.on_phase_timeout(state, now) if now >= phase_deadline(state) else _resend(state, {}, now)
 
 

@@ -403,6 +403,7 @@ def complete_if_delivered(state: JobState, now: Millis) -> JobStep:
     """Complete a job whose providers agree, once this node has stored enough of their results.
 
     A job on secret shares also waits for missing shares: up to `JOINT_PATIENCE_MS`, or longer while one is arriving.
+    So does a check for all agreeing copies. This node cannot read them, and the first may be sealed wrongly on purpose.
     """
     tally = state.current.tally
     terms = state.terms
@@ -411,16 +412,14 @@ def complete_if_delivered(state: JobState, now: Millis) -> JobStep:
     # Count only results that are safely stored: the acknowledgement lets the members claim their full price.
     if len({arrival.result_digest for arrival in arrived}) < terms.results:
         return state, ()
-    if not terms.is_joint:
+    if not (terms.is_joint or state.check):
         return _accept_delivery(state, arrived[:1], now)
-    is_coming = any(not arrival.stored for arrival in state.arrivals)
+    wanted = {*tally.agreed, *tally.silent, *tally.failed} if terms.is_joint else set(tally.agreed)
+    is_coming = any(not arrival.stored and (terms.is_joint or arrival.member in wanted) for arrival in state.arrivals)
     until = phase_deadline(state) if is_coming else min(phase_deadline(state), state.stage_ms + JOINT_PATIENCE_MS)
-    awaited = {*tally.agreed, *tally.silent, *tally.failed} - {
-        arrival.member for arrival in state.arrivals if arrival.stored
-    }
-    if awaited and now < until:
+    if wanted - {arrival.member for arrival in state.arrivals if arrival.stored} and now < until:
         return state, ()
-    return _accept_delivery(state, arrived, now)
+    return _accept_delivery(state, arrived if terms.is_joint else arrived[:1], now)
 
 
 def forward_reveals(state: JobState, slot: Slot) -> tuple[Effect, ...]:

@@ -15,7 +15,7 @@ from quorate.access.limits import require_within
 from quorate.crypto.digests import EMPTY_BLOB
 from quorate.errors import QuotaReached, UnknownJob
 from quorate.market.bonds import fees_micro
-from quorate.market.pricing import spend_at_most
+from quorate.market.pricing import place_micro, spend_at_most
 from quorate.model.agreement import Agreement
 from quorate.model.job import Job
 from quorate.model.responses.access_views import QuotaUse
@@ -23,6 +23,7 @@ from quorate.model.units import AMOUNT_MAX, DAY_MS, DIGEST_BYTES, NodeId
 from quorate.node.access.authentication import OF_ALL_TICKETS, Authenticator
 from quorate.node.loop.rows import pack, unpack
 from quorate.node.roles.requester.role import Requester
+from quorate.verify.methods import uses_check
 
 _BLOB, _CONTRACT, _JOB, _DAY = "tenant_blob", "tenant_contract", "tenant_job", "tenant_day"
 
@@ -118,10 +119,16 @@ class TenantUsage:
         if job.core.disputes:
             return job.core.budget_micro
         panel = self._requester.contracts.panel_prices(job.core.call.contract) if job.core.call else None
-        terms = self._requester.market.terms_for(
+        found = self._requester.market.terms_for(
             job, self._requester.jobs.live.values(), self._clock.now_ms(), panel or ()
         )
-        return spend_at_most(terms) + self._fees_micro(job, terms) if terms else job.core.budget_micro
+        if found is None:
+            return job.core.budget_micro
+        terms = found.agreement
+        most_micro: int = spend_at_most(terms)
+        if uses_check(terms.proof):  # its escrow can grow
+            most_micro = min(job.core.budget_micro, len(found.roster.entries) * place_micro(terms))
+        return most_micro + self._fees_micro(job, terms)
 
     def _fees_micro(self, job: Job, terms: Agreement) -> int:
         return fees_micro(job.core, self._requester.node.genesis, terms)

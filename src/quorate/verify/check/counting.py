@@ -46,7 +46,8 @@ class Check(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def enough(self) -> int:
         """The number of agreeing operators that suffices wherever they are in the order."""
-        return count_enough(self.operators, self.copies, self.allows_thin_pool and not self.is_disputed)
+        results = {claim for claim in self.claims.values() if not claim.is_cut_short}
+        return count_enough(self.operators, self.copies, self.allows_thin_pool and len(results) < 2)
 
     @property
     def is_disputed(self) -> bool:

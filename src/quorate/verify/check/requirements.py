@@ -5,6 +5,8 @@ from __future__ import annotations
 from quorate.model.job import JobCore
 
 COPIES_MIN = 2
+FURTHER_READERS = "in a dispute, or if some are away or slow"
+"""When a check asks more operators than its copies, which then read the input too."""
 
 
 def find_obstacle(core: JobCore) -> str:

@@ -9,7 +9,7 @@ from quorate.errors import ContradictoryOptions, Fix, Options
 from quorate.model.job import JobCore
 from quorate.model.units import ROUNDS_MAX
 from quorate.verify.check.counting import COPIES
-from quorate.verify.check.requirements import find_obstacle
+from quorate.verify.check.requirements import FURTHER_READERS, find_obstacle
 from quorate.verify.method import Method
 
 
@@ -37,7 +37,7 @@ class Confirm(Method):
 
     @property
     def further_readers(self) -> str:
-        return "If results differ or operators are away, further ones read the input. --operators limits who they are."
+        return f"Further operators read the input {FURTHER_READERS}. --operators limits who they are."
 
 
 METHOD = Confirm

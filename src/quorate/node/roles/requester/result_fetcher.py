@@ -1,8 +1,7 @@
 """Downloads the large files of accepted results and serves their sealed chunks to the user (docs/adr/jobs.md).
 
 The node cannot decrypt a result, so it requests the chunk list from the agreeing members and uses the most common one.
-A download is saved together with the end of its job, resumes after a restart, and needs no client. Only
-that of a confirmation's copy waits for a request. The members keep
+A download is saved together with the end of its job, resumes after a restart, and needs no client. The members keep
 their copies until this node has all chunks of a list that a majority has confirmed, or for a week.
 """
 

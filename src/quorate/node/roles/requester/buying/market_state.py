@@ -22,7 +22,6 @@ from quorate.market.matching import Match, MatchRequest, Scores, match, seats_fr
 from quorate.market.offer_book import Book, Listing
 from quorate.market.offer_search import Wanted
 from quorate.market.slot_waits import may_prefer_idle_providers
-from quorate.model.agreement import Agreement
 from quorate.model.job import Job, JobCore
 from quorate.model.market.discovery import WANTED
 from quorate.model.network import Genesis, check_caps
@@ -259,17 +258,15 @@ class MarketState:
         offers = {listing.offer.provider: listing.offer for listing in (*lasts, *listings)}
         return build_quote(asked, found, offers, request.colluders_per_mille, request.program)
 
-    def terms_for(
-        self, job: Job, jobs: Iterable[JobState], now_ms: Millis, panel: tuple[Prices, ...]
-    ) -> Agreement | None:
-        """Return the agreement that a job would get now, or None. Raise the same errors as `quote`."""
+    def terms_for(self, job: Job, jobs: Iterable[JobState], now_ms: Millis, panel: tuple[Prices, ...]) -> Match | None:
+        """Return the terms that a job would get now, or None. Raise the same errors as `quote`."""
         check_caps(job, self._genesis)
         require_compatible_options(job.core)
         request = self._request(job, JobId(digest("quote", b"")), digest("quote", b"seed"), now_ms)._replace(
             panel=panel
         )
         found = match(request, *self._survey(job.core, jobs, now_ms))
-        return found.agreement if isinstance(found, Match) else None
+        return found if isinstance(found, Match) else None
 
     def _request(self, job: Job, job_id: JobId, seed: Digest, now_ms: Millis) -> MatchRequest:
         return MatchRequest(
