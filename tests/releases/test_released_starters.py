@@ -58,7 +58,8 @@ def test_a_full_offer_has_room_for_all_editions_and_functions(editions, monkeypa
     needed = (*selftest.tested_words(), *(f"other:{number}" for number in range(3 + 6 + 2 * editions)))
     needed += tuple(variant.capability for variant in variants if not variant.preloading)
     preloaded = tuple(variant.capability for variant in variants if variant.preloading)
-    later = ("container:amd64 v3", "pinned_container:amd64 v3 0123456789abcdef", "disk:native", "disk:container")
+    pinned = (f"pinned_container:amd64 v3 {digit * 16}" for digit in "56")
+    later = ("container:amd64 v3", *pinned, "disk:native", "disk:container")
     functions = [FunctionOffer(f"f{n}", bytes(32), bytes(32), True, prices_of()) for n in range(FUNCTIONS_MAX)]
 
     offer = _with_capabilities(listing(1, functions=tuple(functions)).offer, needed + later + preloaded, RULES[NEWEST])

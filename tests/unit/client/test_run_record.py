@@ -198,6 +198,13 @@ def test_what_a_result_has_saved_is_no_unsent_input_of_its_job(out):
         (f"java.io.FileNotFoundException: {RATES} (No such file or directory)", True),
         (f"{RATES}: line 2: nowhere.txt: No such file or directory", False),
         (f"cat: /{RATES}: No such file or directory", False),
+        (f'"plot.gp" line 3: warning: Cannot find or open file "{RATES}"', True),
+        (f"[E::load] failed to open file {RATES}.", True),
+        (f"Warning: `{RATES}' does not exist, skipped", True),
+        (f"File not found: {RATES}", True),
+        (f"{RATES}: cannot open display", False),
+        (f"cannot read /{RATES}", False),
+        ("could not load data, using defaults", False),
     ],
 )
 def test_a_container_that_went_on_without_a_file_that_is_here_fails(log, is_lack):
@@ -206,3 +213,12 @@ def test_a_container_that_went_on_without_a_file_that_is_here_fails(log, is_lack
     assert (f"--file {RATES}" in str(record.find_logged_lack(log.encode()))) == is_lack
     record.accept([], skips_missing=True)
     assert record.find_logged_lack(log.encode()) is None
+
+
+def test_a_failed_container_names_all_files_that_its_next_run_needs():
+    Path("plot.gp").touch()
+    origin = Origin(folder=os.getcwdb(), sent=("plot.gp",), read_ns=time.time_ns(), is_container=True, allowed=())
+    run = Element(0, "nonzero_exit", 1, b"")
+    error = run.error
+    RunRecord(origin, [run]).explain_by_logged_lack(error, f'Cannot find or open file "{RATES}"'.encode())
+    assert error.fix == f"start it again with --file {RATES} --file plot.gp"

@@ -31,7 +31,7 @@ from quorate.client.formatting import run_endings
 from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused, UnreadableFile, UnsentFiles, UserError
 from quorate.execute.containers.packing import oci_archive
 from quorate.execute.containers.task import entry_version
-from quorate.execute.determinism.pinning import GLIBC_MIN
+from quorate.execute.determinism.pinning import GLIBC_MIN, pins_digest
 from quorate.execute.kinds import is_v3_container
 from quorate.model.runs.workspace import RunInput
 from quorate.model.serialization.codec import decode
@@ -172,6 +172,16 @@ def test_the_third_entry_changes_no_idempotency_key(inline_bytes_max: int, monke
     draft = drafted()
     released = dataclasses.replace(draft, choices=draft.named_choices[1:], named_choices=())
     assert draft.fingerprint == draft.variants[0].fingerprint == released.fingerprint
+
+
+def test_a_job_gets_the_measuring_shim_and_is_named_by_the_released_ones() -> None:
+    files = layer(entry("opt/tool"), entry("lib/libc.so.6", f"GLIBC_{GLIBC_MIN}\0".encode()))
+    Path("tool.tar").write_bytes(oci_archive([files], {"config": START, "architecture": "amd64"}))
+    draft = drafted()
+    first, fifth, sixth = (pins_digest(edition).hex()[:16] for edition in (1, 5, 6))
+    assert [program.entry for program, _ in draft.choices] == [f"amd64 v3 {sixth}", "amd64 v3"]
+    named = [program.entry for program, _ in draft.named_choices]
+    assert named == [f"amd64 v3 {fifth}", f"amd64 v2 {first}", f"amd64 {first}", "amd64 v3", "amd64 v2", "amd64"]
 
 
 def test_an_own_command_that_needs_the_root_as_its_folder_is_refused() -> None:

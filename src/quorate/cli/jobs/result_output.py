@@ -190,6 +190,7 @@ async def write_result(
     if lack := record.find_logged_lack(b"".join(logs)):
         raise lack
     error = find_run_error(view, client.genesis.caps.limits, parts, b"".join(logs), origin)
+    record.explain_by_logged_lack(error, b"".join(logs))
     facts = _trust_as_data(found, view) | remarks_as_data(record.notes(), logs)
     facts |= origin.runtime_as_data() if origin else {}
     if found.simulated and not (ran or output.json):

@@ -200,6 +200,7 @@ def deliver_local_run(
     record = RunRecord(draft.origin, parts)
     if lack := record.find_logged_lack(log, is_stored=False):
         raise lack
+    record.explain_by_logged_lack(error, log)
     is_continued = live.fits(stdout_of(parts))
     if not is_continued:
         message = (

@@ -260,6 +260,7 @@ class RunWork:
             self.noted.update(notes)
             lost = record.list_unaccepted_losses()
             error = explain(element, logs[index]) or (describe_lost(lost) if lost else None)
+            record.explain_by_logged_lack(error, logs[index])
             error = error or record.find_logged_lack(logs[index])
             share_micro = (paid_micro + index) // len(elements)  # these shares add up exactly
             self.results.save(place, element, error, started.job, share_micro)

@@ -28,6 +28,7 @@ from quorate.client.records.clock_and_seed_check import (
     require_sound_run,
 )
 from quorate.client.records.draft_origin import OnUnsent, Origin, Unsent
+from quorate.client.records.logged_files import list_logged_names
 from quorate.client.records.network_attempts import describe_attempts, list_attempts, stored_result_error
 from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import FileContent, LargeContent, list_contents
@@ -39,8 +40,7 @@ from quorate.environments.conda.system_packages import COMPILER_PROGRAMS, PACKAG
 from quorate.environments.projects.known_packages import LESS_USED, PACKAGE_OF
 from quorate.environments.projects.local_pythons import Environment
 from quorate.environments.projects.project import normalised
-from quorate.errors import BadScript, Fix, Options, UnsentFiles
-from quorate.execute.containers.layers import WORK
+from quorate.errors import BadScript, Fix, Options, QuorateError, UnsentFiles
 from quorate.execute.trees.result_trees import read_result_tree
 from quorate.files.disk_names import DiskNames
 from quorate.files.file_formatting import printable, some
@@ -58,6 +58,7 @@ from quorate.model.demands import (
     SIMULATED_CLOCK,
     UNSENT_VARIABLES,
 )
+from quorate.model.runs.trap import RunStatus
 from quorate.model.runs.workspace import FILES_MAX
 from quorate.scripts.excluded_files import Sieve
 from quorate.scripts.file_consent import OPTIONS_MAX, missed_modules_error
@@ -71,11 +72,6 @@ SKEW_NS = 60 * 10**9
 """How far the clock of a file server may be ahead. On Windows, only the modification time shows an edit."""
 LOG_END_CHARACTERS = 2000
 _CANNOT_OPEN = re.compile("cannot open|No such file|does not exist")
-_NO_SUCH_FILE = re.compile(
-    r"""([^\s'"`:]{1,300})['"]?(?:: | \()No such file|No such file or directory: ['"]([^'"\n]+)"""
-)
-"""Matches the name in the message of a shell, a Unix tool, R, Java or Python."""
-LOGGED_FILES_MAX = 200
 _DATABASE = b"SQLite format 3\0"  # the first bytes of an SQLite file
 _ALWAYS_SOUGHT = re.compile(r"(^|/)(__pycache__/|(matplotlibrc|matplotlib-config|\.Rprofile|\.Renviron[^/]*)$)")
 """Matches the files that Python, matplotlib and R look for on their own."""
@@ -402,17 +398,35 @@ class RunRecord:
         which is here. Only a script has a record of what it looked for. `quorate result` can accept only a result that
         `is_stored`."""
         origin = self._origin
-        if not (origin and origin.is_container and origin.folder) or origin.skips_missing:
+        if not origin or origin.skips_missing or not all(part.ok for part in self._parts):
             return None
-        if not all(part.ok for part in self._parts):
+        if not (sources := self._list_logged_lack(log)):
             return None
-        found = self._found_here(origin, [(name, "globbed") for name in _list_logged_names(log)])
-        if not (sources := sorted({one.source for one in islice(found, FILES_MAX)})):
-            return None
-        options = self._describe_sending(sources, "--dir .")
         acceptance = self._describe_acceptance() if is_stored else "add --skip-missing"
-        fix = f"start it again with {options}, and --file for each other input; or {acceptance}"
+        fix = f"{self._describe_restart(sources)}; or {acceptance}"
         return UnsentFiles(f"the program's log says that it lacked {some(sources)}, which was not sent", fix=fix)
+
+    def explain_by_logged_lack(self, error: QuorateError | None, log: bytes) -> None:
+        """Complete the error of a container that has failed, if its log says that it lacked a file which is here."""
+        has_exited = any(part.status == RunStatus.NONZERO_EXIT for part in self._parts)
+        if error and has_exited and (sources := self._list_logged_lack(log)):
+            error.message += f"; its log says that it lacked {some(sources)}, which was not sent"
+            error.fix = self._describe_restart(sources)
+
+    def _list_logged_lack(self, log: bytes) -> list[str]:
+        origin = self._origin
+        if not (origin and origin.is_container and origin.folder):
+            return []
+        found = self._found_here(origin, [(name, "globbed") for name in list_logged_names(log)])
+        return sorted({one.source for one in islice(found, FILES_MAX)})
+
+    def _describe_restart(self, sources: Sequence[str]) -> str:
+        """Return how to send these files to a container too. With --file, those that the command names are not sent."""
+        others = sorted(map(name_of, self._sent))
+        are_plain = all(os.path.isfile(os.path.join(self._folder, name)) for name in others)
+        if are_plain and not self._is_one_of_many and len(sources) + len(others) <= OPTIONS_MAX:
+            return f"start it again with {self._describe_sending([*sources, *others], '')}"
+        return f"start it again with {self._describe_sending(sources, '--dir .')}, and --file for each other input"
 
     def _describe_sending(self, sources: Sequence[str], for_many: str) -> str:
         kinds = ("--dir" if os.path.isdir(os.path.join(self._folder, source)) else "--file" for source in sources)
@@ -649,7 +663,7 @@ class RunRecord:
 
     def list_sought(self, paths: Iterable[str], log: bytes) -> list[str]:
         """Return the names of those of the job's `paths` that the run looked for in vain."""
-        sought = {*map(_relative, self._of("missing")), *map(posixpath.normpath, _list_logged_names(log))}
+        sought = {*map(_relative, self._of("missing")), *map(posixpath.normpath, list_logged_names(log))}
         return sorted(sought.intersection(map(name_of, paths)))
 
     def is_executed_notebook(self, path: str) -> bool:
@@ -738,14 +752,6 @@ def list_compiler_warnings(recorded: Callable[[str], list[str]]) -> Iterator[str
         yield f"{some(names)} was linked with -static, so it sees the real clock, random numbers and processor"
     if names := recorded("approximate_programs"):
         yield f"{some(names)} has approximate instructions, as -Ofast writes them, which differ between processors"
-
-
-def _list_logged_names(log: bytes) -> set[str]:
-    """Return the relative paths and patterns of which a log says that there is no such file."""
-    lines = islice((line for line in log.splitlines() if b"No such file" in line), LOGGED_FILES_MAX)
-    matches = (_NO_SUCH_FILE.search(os.fsdecode(line[:LOG_END_CHARACTERS])) for line in lines)
-    names = {(match[1] or match[2]).removeprefix(f"/{WORK}/") for match in matches if match}
-    return {name for name in names if not re.search(r"^/|\*\*|\0", name) and not is_remote_path(name)}
 
 
 def _roots(origin: Origin, folder: str, recorded: str) -> Iterator[tuple[str, str, str]]:
