@@ -109,14 +109,14 @@ def _has_waited(state: JobState, factor: int, now: Millis) -> bool:
 
 
 def _find_crowded(state: JobState, outlook: Outlook, event: Reviewed) -> set[str]:
-    """Return the available operators that have far more than their share, and a waiting run for each running one."""
+    """Return the available operators that have far more than their share, and a waiting run for each slot."""
     awake = [entry for entry in state.order if entry.can_be_asked and not event.is_absent(entry.provider)]
     usual = sum(event.loads.get(entry.provider, 0) for entry in awake) / sum(entry.weight for entry in awake)
     return {
         operator
         for operator, entry in outlook.available.items()
         if (load := event.loads.get(entry.provider, 0)) > CROWDED_FACTOR * usual * entry.weight
-        and 0 < 2 * event.running.get(entry.provider, 0) <= load
+        and load >= 2 * event.count_slots(entry.provider)
     }
 
 

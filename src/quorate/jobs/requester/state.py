@@ -520,6 +520,7 @@ class Reviewed(msgspec.Struct, frozen=True, kw_only=True):
     is_absent: Callable[[NodeId], bool]
     loads: Mapping[NodeId, int]
     running: Mapping[NodeId, int]
+    count_slots: Callable[[NodeId], int]
     has_other_work: bool
 
 

@@ -87,6 +87,7 @@ class Checks:
             is_absent=self._is_absent,
             loads=self._loads,
             running=self._running,
+            count_slots=self._count_slots,
             has_other_work=self._busy[user] - _count_busy(self._work.get(job)) >= BATCH_RUNS_MIN,
         )
         self._jobs.step(job, event, turn)
@@ -136,6 +137,10 @@ class Checks:
         return (
             bool(presence.absence(provider)) or presence.is_withdrawing(provider) or provider in self._market.sleepers
         )
+
+    def _count_slots(self, provider: NodeId) -> int:
+        offer, _ = self._market.about(provider)
+        return offer.slots if offer else 1
 
     def _get(self, user: NodeId) -> UserChecks:
         if known := self._users.get(user):
