@@ -6,7 +6,6 @@ import asyncio
 import shutil
 import subprocess
 import sys
-import sysconfig
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -34,30 +33,39 @@ from quorate.node.deployment.configs import Switches
 pytestmark = pytest.mark.slow
 
 Run = Callable[..., Execution]
-PYTHON = Path(sys.executable).resolve()
+PYTHONS = {"python": sys.executable, "system-python": "/usr/bin/python3"}
+"""Debian's interpreter is of another version, and reads the clock whenever it takes a lock."""
 TIMED_PYTHON = "import time\nstart = time.time()\nsum(range(1000))\nprint(time.time() - start)\n"
 TIMED_SHELL = "a=$(date +%s); time :; echo took $(($(date +%s) - a)) $SECONDS >&2\n"
 UNTIL = "import time\nstart = time.monotonic()\nwhile time.monotonic() - start < %d:\n    sum(range(2000))\n"
 
 
-@pytest.fixture(scope="module")
-def image(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    require_containers()
-    library = Path(sysconfig.get_path("stdlib"))
+def pack_python(name: str, path: str) -> list[bytes]:
+    if not Path(path).exists():
+        pytest.skip(f"not installed: {path}")
+    program = Path(path).resolve()
+    library = Path(subprocess.check_output([program, "-c", "import os; print(os.__file__)"], text=True)).parent
     patterns = ("*.py", "encodings/*.py", "collections/*.py", "re/*.py", "importlib/*.py", "lib-dynload/*")
     files = (file for pattern in patterns for file in library.glob(pattern))
     modules = (entry(f"usr/lib/{library.name}/{file.relative_to(library)}", file.read_bytes()) for file in files)
+    return [layer_of_programs(str(program)), layer(*modules, link(f"bin/{name}", program.name))]
+
+
+@pytest.fixture(scope="module")
+def image(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    require_containers()
+    pythons = [part for name, path in PYTHONS.items() for part in pack_python(name, path)]
     scripts = layer(
-        link("bin/python", PYTHON.name),
         link("bin/time", "busybox"),
         entry("usr/bin/tool.py", TIMED_PYTHON.encode()),
         entry("usr/bin/tool.sh", TIMED_SHELL.encode()),
+        entry("usr/bin/start.sh", b'"$@"; :'),
         entry("app/own.py", TIMED_PYTHON.encode()),
         entry("app/own.sh", TIMED_SHELL.encode()),
     )
-    programs = layer_of_programs("bash", "busybox", "date", "dd", "mkfifo", "sleep", "timeout", str(PYTHON))
+    programs = layer_of_programs("bash", "busybox", "date", "dd", "mkfifo", "sleep", "timeout")
     path = tmp_path_factory.mktemp("image") / "tools.tar"
-    path.write_bytes(oci_archive([programs, layer(*modules), scripts], {}))
+    path.write_bytes(oci_archive([*pythons, programs, scripts], {}))
     return path
 
 
@@ -102,6 +110,7 @@ def list_durations(done: Execution) -> list[str]:
         ("a=$EPOCHREALTIME; (echo $a $EPOCHREALTIME)", ""),
         ("date +%s; date +%s.%N", ""),
         ("/bin/time sleep 0", ""),
+        ("bash /usr/bin/start.sh time sleep 0", ""),
         ("bash sent", TIMED_SHELL),
         ("bash /app/own.sh", ""),
         ("python sent", TIMED_PYTHON),
@@ -109,6 +118,11 @@ def list_durations(done: Execution) -> list[str]:
         ("python /app/own.py", ""),
         ("python sent", "from datetime import datetime as d\na = d.now()\nprint(d.now() - a)\n"),
         ("python sent", "from time import perf_counter as now\nprint(now(), now())\n"),
+        (
+            "system-python sent",
+            "from time import perf_counter as now\na = now()\nfor _ in range(99): pass\nb = now() - a\n",
+        ),
+        ("system-python sent", TIMED_PYTHON),
         ("python -m timeit -n 1 pass", ""),
     ],
 )
@@ -128,10 +142,11 @@ def test_a_program_counts_only_if_it_was_sent(run: Run) -> None:
     ("command", "sent"),
     [
         ("date; date -Ins; date +%s", ""),
+        ("date -d 2020-01-01 +%s; date --date=2020-02-01 +%s; date -r sent +%s", ""),
         ("echo $EPOCHREALTIME $RANDOM $(echo $RANDOM); printf '%(%T)T'", ""),
         ("timeout 5 sleep 0.1; read -t 0.1 < <(sleep 0.3) || :", ""),
         ("bash /usr/bin/tool.sh; python /usr/bin/tool.py", ""),
-        ("python sent", "import time\nprint(time.time(), time.time())\n"),
+        ("python sent; system-python sent", "import time\nfor _ in range(9): print(time.time(), flush=True)\n"),
         ("mkfifo /dev/shm/.pins-durations", ""),
     ],
 )
@@ -144,6 +159,7 @@ def test_time_stamps_timeouts_and_the_logs_of_tools_are_no_measurements(run: Run
     [
         "while ((SECONDS < 2)); do :; done",
         "(end=$((SECONDS + 2)); while [ $SECONDS -lt $end ]; do sleep 0.2; done); :",
+        "system-python sent; :",
         "python sent; :",  # with steps of a microsecond, this child would run out of fuel
     ],
 )
@@ -153,6 +169,12 @@ def test_a_loop_until_a_deadline_ends(run: Run, command: str) -> None:
 
 def test_a_loop_that_asks_date_ends(run: Run) -> None:
     run("end=$(($(date +%s) + 1)); while [ $(date +%s) -lt $end ]; do :; done")
+
+
+def test_hyperfine_does_not_repeat_its_command_without_end(run: Run) -> None:
+    program = Path(shutil.which("bash") or "").read_bytes()  # it stands in for hyperfine, which has no other mark
+    done = run("(exec -a hyperfine ./sent -c 'n=0; while ((SECONDS < 3)); do n=$((n + 1)); done; echo $n')", program)
+    assert int(done.output) < 10
 
 
 def test_waits_are_recorded_with_their_length(run: Run) -> None:

@@ -46,6 +46,8 @@ def describe_false_time(
     """Return the error for a result that the simulated clock has falsified, unless the user has accepted that."""
     if origin is None or SIMULATED_CLOCK in origin.list_allowed() or not (fault := _find_clock_fault(recorded, parts)):
         return None
+    if origin.is_container and not origin.chain and not all(part.ok for part in parts):
+        return None  # its own failure matters more; a segment's exit code may only ask for the next
     cause, fix = fault
     has_choice = origin.folder and not origin.is_project
     # These two options keep the simulated clock of a container.

@@ -23,6 +23,8 @@
 /* A tool in a container is often started by a shell. After so many readings it may be looping until a deadline, which
    steps of a microsecond would put off for hours. So it then gets the steps of the main thread. */
 #define LOOP_READINGS 10000
+/* hyperfine repeats a command for three seconds. With the usual step, it would do so 30,000 times. */
+#define REPETITION_STEP SECOND
 #define FOREVER (INT64_MAX / 2)
 #define POLL_MAX (50 * MILLISECOND)
 #define PACE (10 * MILLISECOND)
@@ -190,6 +192,8 @@ static int64_t reading(clockid_t clock, void *caller, bool has_fraction) {
         module ? program_reading(clock, module, is_own, is_measuring(kind, has_fraction, caller)) : job()->elapsed_ns;
     if (is_own)
         note_own_reading(origin_ns(clock) + thread.last_reading_ns + thread.parent_lead_ns);
+    if (settings()->has_image && !strcmp(program_invocation_short_name, "hyperfine"))
+        thread.parent_lead_ns += REPETITION_STEP;
     if (thread.is_polling && !is_wall(clock))
         thread.last_reading_ns += thread.lead_ns;
     return origin_ns(clock) + thread.last_reading_ns + thread.parent_lead_ns;

@@ -170,12 +170,17 @@ void watch_reading(enum reading_kind kind) {
         if (processor_count++)
             note_duration(0);
     } else if (is_python()) {
+        static PER_THREAD bool is_adding_call; /* which takes a lock, and so may read the clock */
+        if (is_adding_call || (kind == MONOTONIC_READING && settings()->has_image && !is_asked_by_python()))
+            return;
         watch_arithmetic();
         if (kind == MONOTONIC_READING && ++monotonic_count == 2)
             note('J', "");
         /* After a loop, only this version subtracts numbers without asking their type even the first time. */
+        is_adding_call = true;
         if (count++ && &Py_Version && Py_Version >> 16 == 0x030B)
             Py_AddPendingCall(examine_running_code, NULL);
+        is_adding_call = false;
     } else {
         int64_t earlier_ns = is_printing_unix_time ? atomic_exchange(&job()->unix_time_read_ns, now_ns) : previous_ns;
         if (earlier_ns || is_bash())
@@ -185,6 +190,13 @@ void watch_reading(enum reading_kind kind) {
 }
 
 ON_LOAD void begin(int count, char **words) {
-    for (int index = 1; index < count && !strcmp(basename(words[0]), "date"); index++)
-        is_printing_unix_time |= !strncmp(words[index], "+%s", 3);
+    /* With these, `date` converts a given time, although it reads the clock too. */
+    static const char *const GIVING[] = {"-d", "-ud", "--date", "-f", "--file", "-r", "--reference", NULL};
+    bool has_format = false, is_given = false, names_now = false;
+    for (int index = 1; index < count && !strcmp(basename(words[0]), "date"); index++) {
+        has_format |= !strncmp(words[index], "+%s", 3);
+        is_given |= starts_with_any(words[index], GIVING);
+        names_now |= strstr(words[index], "now") != NULL;
+    }
+    is_printing_unix_time = has_format && (names_now || !is_given);
 }

@@ -13,6 +13,9 @@
 #define GETTER_BYTES 64
 
 WEAK object *PyImport_AddModule(const char *);
+WEAK object *PyImport_GetModuleDict(void);
+WEAK object *PyDict_GetItemString(object *, const char *);
+WEAK extern struct type PyCFunction_Type;
 WEAK object *PyModule_GetDict(object *);
 WEAK object *PyRun_StringFlags(const char *, int, object *, object *, void *);
 WEAK int PyModule_AddStringConstant(object *, const char *, const char *);
@@ -62,6 +65,44 @@ void load_python_watcher(void) {
                         : NULL;
     object *result = names ? PyRun_StringFlags(PYTHON_PACKAGE, FILE_INPUT, names, names, NULL) : NULL;
     result ? Py_DecRef(result) : PyErr_Clear();
+}
+
+static PER_THREAD bool is_asking;
+
+#define ASKING(name) \
+    static object *(*plain_##name)(object *, object *); \
+    static object *ask_##name(object *module, object *arguments) { \
+        is_asking = true; \
+        object *result = plain_##name(module, arguments); \
+        is_asking = false; \
+        return result; \
+    }
+ASKING(monotonic)
+ASKING(monotonic_ns)
+ASKING(perf_counter)
+ASKING(perf_counter_ns)
+
+static void wrap(object *names, const char *name, __typeof__(plain_monotonic) *plain, void *asking) {
+    struct builtin *found = (void *)PyDict_GetItemString(names, name);
+    if (found && found->head[1] == &PyCFunction_Type && !strcmp(found->method->name, name)) {
+        *plain = found->method->function;
+        found->method->function = asking;
+    }
+}
+
+/* Whether Python's code has asked for this reading of the monotonic clock. If the interpreter was built with a recent
+   glibc, each of its locks reads that clock too. The first reading cannot be told apart, and counts. */
+bool is_asked_by_python(void) {
+    static bool is_wrapped;
+    if (is_wrapped)
+        return is_asking;
+    is_wrapped = true;
+    object *module = PyDict_GetItemString(PyImport_GetModuleDict(), "time");
+    object *names = module ? PyModule_GetDict(module) : NULL;
+#define WRAP(name) wrap(names, #name, &plain_##name, ask_##name)
+    if (names)
+        WRAP(monotonic), WRAP(monotonic_ns), WRAP(perf_counter), WRAP(perf_counter_ns);
+    return true;
 }
 
 static bool is_of_image(const char *path) {
@@ -144,8 +185,10 @@ bool watch_image_program(enum reading_kind kind, bool has_fraction, void *caller
     if (role == UNKNOWN) {
         if (var_lookup && &global_variables && &executing)
             role = runs_installed_script(KERNEL(getpid, 0)) ? TOOL : BASH;
-        else if (is_printing_unix_time || is_timer())
-            role = runs_installed_script(KERNEL(getppid, 0)) ? TOOL : is_timer() ? TIMER : DATE;
+        else if (is_timer()) /* whoever has started it, because an entry point may only pass on the user's command */
+            role = TIMER;
+        else if (is_printing_unix_time)
+            role = runs_installed_script(KERNEL(getppid, 0)) ? TOOL : DATE;
         else
             role = is_of_image("/proc/self/exe") ? TOOL : OWN;
     }

@@ -103,12 +103,6 @@ bool is_own_module(const char *module) {
     return path ? !starts_with_any(path, LIBRARY_FOLDERS) : !strcmp(module, "__main__");
 }
 
-/* The beginning of PyCFunctionObject. */
-struct builtin {
-    void *head[2];
-    struct method *method;
-};
-
 static struct method *id_method;
 static object *(*audited_id)(object *, object *);
 static bool has_other_hooks;

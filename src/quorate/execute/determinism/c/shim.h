@@ -165,6 +165,7 @@ void note_duration(int64_t length_ns);
 /* image_durations.c */
 void append_in_image(char kind, const char *text);
 void load_python_watcher(void);
+bool is_asked_by_python(void);
 bool is_installed(const char *path);
 void hide_child_usage(struct rusage *usage);
 bool watch_image_program(enum reading_kind kind, bool has_fraction, void *caller);
@@ -181,6 +182,11 @@ struct method {
     object *(*function)(object *, object *);
     int flags;
     const char *text;
+};
+/* The beginning of PyCFunctionObject. */
+struct builtin {
+    void *head[2];
+    struct method *method;
 };
 int add_call_functions(object *arguments);
 int add_service_functions(object *arguments);
