@@ -21,7 +21,7 @@ LEAD_CHOICES = 4
 """The lead is one of the first operators of the escrow's draw, so that an eager one does not read every input."""
 LOAD_MIN = 4
 """This many runs are added to each load, so that a small machine does not lead only because it is idle."""
-CROWDED_FACTOR = 1.6
+CROWDED_FACTOR = 1.8
 """A confirmer with this multiple of the pool's load, for its weight, would end a batch long after the others."""
 LATE_MS_MIN = 10_000
 LATE_FACTOR = 3
@@ -81,9 +81,9 @@ def _choose_leads(state: JobState, outlook: Outlook, event: Reviewed) -> list[st
 
 
 def _choose_confirmers(state: JobState, check: Check, outlook: Outlook, event: Reviewed, now: Millis) -> list[str]:
-    # A member that is present and late may never start, so no patience is spent on it.
-    present = {state.operator_of(slot.member) for slot in list_pending(state) if not slot.away_ms}
-    asleep = outlook.remaining - outlook.available.keys() - present
+    # A member that is present and runs nothing may never start, so no patience is spent on it.
+    idle = (slot.member for slot in list_pending(state) if not (slot.away_ms or event.running.get(slot.member)))
+    asleep = outlook.remaining - outlook.available.keys() - outlook.expected - set(map(state.operator_of, idle))
     pace = _select_pace(state, check, event, now, has_sleepers=bool(asleep))
     chosen = choose_operators(check, outlook.available, outlook.expected, asleep, pace)
     if chosen:
