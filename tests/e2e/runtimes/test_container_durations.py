@@ -123,7 +123,7 @@ def list_durations(done: Execution) -> list[str]:
             "from time import perf_counter as now\na = now()\nfor _ in range(99): pass\nb = now() - a\n",
         ),
         ("system-python sent", TIMED_PYTHON),
-        ("python -m timeit -n 1 pass", ""),
+        ("python -m timeit pass", ""),
     ],
 )
 def test_a_measurement_is_recorded(run: Run, command: str, sent: str) -> None:
@@ -147,6 +147,7 @@ def test_a_program_counts_only_if_it_was_sent(run: Run) -> None:
         ("timeout 5 sleep 0.1; read -t 0.1 < <(sleep 0.3) || :", ""),
         ("bash /usr/bin/tool.sh; python /usr/bin/tool.py", ""),
         ("python sent; system-python sent", "import time\nfor _ in range(9): print(time.time(), flush=True)\n"),
+        ("system-python sent", "import _tracemalloc\n_tracemalloc.start()\nprint(list(map(str, range(99))))\n"),
         ("mkfifo /dev/shm/.pins-durations", ""),
     ],
 )

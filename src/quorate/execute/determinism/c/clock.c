@@ -23,7 +23,7 @@
 /* A tool in a container is often started by a shell. After so many readings it may be looping until a deadline, which
    steps of a microsecond would put off for hours. So it then gets the steps of the main thread. */
 #define LOOP_READINGS 10000
-/* hyperfine repeats a command for three seconds. With the usual step, it would do so 30,000 times. */
+/* hyperfine and `python -m timeit` repeat their work until enough time has passed, so their own clocks run fast. */
 #define REPETITION_STEP SECOND
 #define FOREVER (INT64_MAX / 2)
 #define POLL_MAX (50 * MILLISECOND)
@@ -192,7 +192,7 @@ static int64_t reading(clockid_t clock, void *caller, bool has_fraction) {
         module ? program_reading(clock, module, is_own, is_measuring(kind, has_fraction, caller)) : job()->elapsed_ns;
     if (is_own)
         note_own_reading(origin_ns(clock) + thread.last_reading_ns + thread.parent_lead_ns);
-    if (settings()->has_image && !strcmp(program_invocation_short_name, "hyperfine"))
+    if (settings()->has_image && is_repeating_timer())
         thread.parent_lead_ns += REPETITION_STEP;
     if (thread.is_polling && !is_wall(clock))
         thread.last_reading_ns += thread.lead_ns;
@@ -288,7 +288,15 @@ int read_clock(clockid_t clock, struct timespec *time, void *caller) {
         return with_errno(-EINVAL);
     if (!time)
         return with_errno(-EFAULT);
+    /* A reading calls into Python, which may take a lock, and some builds of Python then read the clock again. */
+    static PER_THREAD bool is_reading;
+    if (is_reading) {
+        *time = from_ns(origin_ns(clock) + job()->elapsed_ns);
+        return 0;
+    }
+    is_reading = is_python();
     *time = from_ns(reading(clock, caller, true));
+    is_reading = false;
     return 0;
 }
 

@@ -170,17 +170,14 @@ void watch_reading(enum reading_kind kind) {
         if (processor_count++)
             note_duration(0);
     } else if (is_python()) {
-        static PER_THREAD bool is_adding_call; /* which takes a lock, and so may read the clock */
-        if (is_adding_call || (kind == MONOTONIC_READING && settings()->has_image && !is_asked_by_python()))
+        if (kind == MONOTONIC_READING && settings()->has_image && !is_asked_by_python())
             return;
         watch_arithmetic();
         if (kind == MONOTONIC_READING && ++monotonic_count == 2)
             note('J', "");
         /* After a loop, only this version subtracts numbers without asking their type even the first time. */
-        is_adding_call = true;
         if (count++ && &Py_Version && Py_Version >> 16 == 0x030B)
             Py_AddPendingCall(examine_running_code, NULL);
-        is_adding_call = false;
     } else {
         int64_t earlier_ns = is_printing_unix_time ? atomic_exchange(&job()->unix_time_read_ns, now_ns) : previous_ns;
         if (earlier_ns || is_bash())

@@ -131,6 +131,12 @@ __attribute__((noinline)) static bool runs_installed_script(long process) {
     return is_installed(word);
 }
 
+static bool is_timeit_command;
+
+bool is_repeating_timer(void) {
+    return is_timeit_command || !strcmp(program_invocation_short_name, "hyperfine");
+}
+
 static bool is_timer(void) {
     for (const char *const *name = TIMERS; *name; name++)
         if (!strcmp(program_invocation_short_name, *name))
@@ -199,4 +205,11 @@ bool watch_image_program(enum reading_kind kind, bool has_fraction, void *caller
     else if (role == TIMER)
         note_duration(0);
     return role == OWN && has_fraction;
+}
+
+ON_LOAD void begin(int count, char **words) {
+    for (int index = 2; index < count && settings()->has_image && is_python(); index++)
+        is_timeit_command |= !strcmp(words[index - 1], "-m") && !strcmp(words[index], "timeit");
+    if (is_timeit_command)
+        note_duration(0);
 }

@@ -166,6 +166,7 @@ void note_duration(int64_t length_ns);
 void append_in_image(char kind, const char *text);
 void load_python_watcher(void);
 bool is_asked_by_python(void);
+bool is_repeating_timer(void);
 bool is_installed(const char *path);
 void hide_child_usage(struct rusage *usage);
 bool watch_image_program(enum reading_kind kind, bool has_fraction, void *caller);
