@@ -135,7 +135,11 @@ func (e *exam) result() string {
 		}
 		said = fmt.Sprintf("%s: %d equal claim(s)%s, in round %d", e.Verdict.Vote.Status, len(last.Agreed), needed, last.Round)
 		if e.check != nil {
-			way := cmp.Or(when(e.check.IsEnough(len(last.Agreed), false), "enough in any order"), "confirmed in the drawn order")
+			way := cmp.Or(
+				when(e.check.IsEnough(len(last.Agreed), true), "enough in any order"),
+				when(e.check.IsEnough(len(last.Agreed), false), "enough because the job allows thin-pool"),
+				"confirmed in the drawn order",
+			)
 			said = fmt.Sprintf("%s: %d equal claims among %d operators, %s", e.Verdict.Vote.Status, len(last.Agreed), len(e.check.Pool), way)
 		}
 		said += when(e.job.Core.VotesOnFiles, "; only the exit code and the named files are covered")

@@ -327,7 +327,7 @@ def _failure(client: Client, view: JobView, result: Result, log: bytes) -> error
 
 async def _describe_run(client: Client, request: Request, view: JobView) -> Response:
     shown = RunResult(job=view.job, state=view.state, paid_micro=view.paid_micro)
-    if view.awaited:
+    if view.awaited or view.is_held or view.lacks_credits:
         shown = msgspec.structs.replace(shown, warnings=(view.wait_line,))
     elif view.has_result:
         shown = await _with_result(client, shown, view, request)

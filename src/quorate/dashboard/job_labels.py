@@ -103,6 +103,8 @@ def state(job: JobView) -> str:
         return "refuted"
     if job.awaited:
         return "waiting for operators"
+    if job.is_held:
+        return "waiting for an earlier job"
     if job.wait and job.wait.cause == "slot":
         return "waiting for a slot"
     return job.line if job.runs_line else job.doing

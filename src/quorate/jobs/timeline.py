@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from quorate.jobs.requester.state import JobState, Round, Slot
 from quorate.model.responses.monitoring_views import StepName, StepView, VoteState
+from quorate.model.units import Millis
 
 
 def build_timeline(state: JobState) -> tuple[StepView, ...]:
@@ -49,12 +50,17 @@ def _list_step_ends(state: JobState) -> list[tuple[StepName, int, str]]:
     decided = max((slot.opened_ms or last.closed_ms for slot in last.slots if slot.member in agreed), default=0)
     could_not_run = last.tally and last.tally.failed and not agreed
     answered = answered or len(agreed)  # a job that runs on the requester's own node has no commitments to count
+    drawn, width, closed_ms = f"{last.drawn} drawn", last.width, last.closed_ms
+    if state.check:  # it asks one member after another, and never closes its round
+        drawn, width = f"{len(last.slots)} asked", max(width, len(last.live))
+        closed_ms = max((slot.committed_ms for slot in last.slots), default=Millis(0)) if last.tally else Millis(0)
+        decided = decided and max(decided, closed_ms)
     return [
         ("submit", state.submitted_ms, ""),
         ("match", state.escrow_ms, f"{len(state.roster.entries)} could run it" if state.roster else ""),
-        ("distribute", min(starts, default=0), f"{last.drawn} drawn" if state.rounds else ""),
-        ("execute", 0 if could_not_run else last.closed_ms, f"{answered} of {last.width} answered"),
-        ("verify", decided, f"{len(agreed)} of {last.width} agree" if agreed else ""),
+        ("distribute", min(starts, default=0), drawn if state.rounds else ""),
+        ("execute", 0 if could_not_run else closed_ms, f"{answered} of {width} answered"),
+        ("verify", decided, f"{len(agreed)} of {width} agree" if agreed else ""),
         ("return", state.ended_ms if state.accepted else 0, ""),
     ]
 

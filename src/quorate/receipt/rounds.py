@@ -16,6 +16,7 @@ from quorate.model.units import NodeId
 from quorate.privacy.tiers import tier_of
 from quorate.receipt.enclaves import check_evidence
 from quorate.receipt.parsed_receipt import ParsedReceipt, body_of, require, short
+from quorate.verify.check.counting import count_enough
 from quorate.verify.methods import method_of
 
 
@@ -176,7 +177,8 @@ def check_verdict(parsed: ParsedReceipt) -> str:
     if segment := parsed.job.core.segment:
         scope += f"; this receipt covers only segment {segment} of a chain"
     if check := parsed.check:
-        way = "enough in any order" if agreed >= check.enough else "confirmed in the drawn order"
+        way = "enough because the job allows thin-pool" if agreed >= check.enough else "confirmed in the drawn order"
+        way = "enough in any order" if agreed >= count_enough(len(check.weights), check.copies) else way
         return f"{expected.vote.status}: {agreed} equal claims among {len(check.weights)} operators, {way}{scope}"
     last_round = expected.rounds[-1].round
     return f"{expected.vote.status}: {agreed} equal claim(s){threshold_text}, in round {last_round}{scope}"

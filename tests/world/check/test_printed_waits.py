@@ -6,11 +6,13 @@ import asyncio
 from collections.abc import AsyncIterator
 
 import pytest
-from tests.world.check.test_checked_jobs import draft_of, put_to_sleep
+from tests.world.check.test_checked_jobs import draft_of, play_told, put_to_sleep, settle, state_of
 from tests.world.simulation.world import World, play
 
 from quorate.cli.jobs.explain_output import print_explanation, print_short_quote
 from quorate.cli.jobs.progress import LineDisplay, follow
+from quorate.client.formatting.run_endings import advise_on_wait
+from quorate.jobs.timeline import build_timeline
 from quorate.model.responses.views import JobView
 
 pytestmark = pytest.mark.slow
@@ -66,3 +68,49 @@ def test_a_quote_names_an_operator_that_has_vanished_although_its_offer_is_valid
         assert (await world.customers[0].quote(draft_of(world))).risk.asleep == ("operator-3",)
 
     play(story, providers=4)
+
+
+def test_a_dispute_that_waits_says_so_and_offers_no_smaller_pool() -> None:
+    async def story(world: World) -> None:
+        await put_to_sleep(world, world.town.providers[3:])
+        job = await world.submit(draft_of(world))
+        await asyncio.sleep(60)
+        view = await world.customers[0].status(job)
+        assert view.line.endswith(", because results differ")
+        assert "wait, or run quorate cancel" in advise_on_wait(view)
+        assert not any(way in advise_on_wait(view) for way in ("--operators", "thin-pool"))
+        for name in world.town.providers[3:]:
+            await world.computers[name].start()
+        assert await world.result(job) == b"cba"
+
+    play_told(story, {"p00": lambda given: b"lie"}, providers=5)
+
+
+def test_a_result_that_an_earlier_job_holds_back_says_so() -> None:
+    async def story(world: World) -> None:
+        client = world.customers[0]
+        await put_to_sleep(world, world.town.providers[2:])
+        earlier = await world.submit(draft_of(world))
+        await asyncio.sleep(30)
+        state = state_of(world, earlier)
+        jobs = [await world.submit(draft_of(world, b"%d" % n, proof="confirm of 2")) for n in range(12)]
+        await asyncio.sleep(30)
+        held = [view for job in jobs if (view := await client.status(job)).is_held]
+        assert state.check.awaited
+        assert {view.line for view in held} == {"waiting for an earlier job of yours that one of its operators leads"}
+        for name in world.town.providers[2:]:
+            await world.computers[name].start()
+        for job in (earlier, *jobs):
+            await client.wait_settled(job)
+
+    play(story, providers=4)
+
+
+def test_the_timeline_of_a_check_has_all_its_steps() -> None:
+    async def story(world: World) -> None:
+        state, _ = await settle(world, await world.submit(draft_of(world)))
+        steps = build_timeline(state)
+        assert {step.state for step in steps} == {"done"}
+        assert [step.detail for step in steps[2:5]] == ["3 asked", "3 of 3 answered", "3 of 3 agree"]
+
+    play(story, providers=7)

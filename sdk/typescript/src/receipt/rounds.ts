@@ -3,7 +3,7 @@ import { bodyOf } from "../crypto/batch.js";
 import { digest, valueDigest } from "../crypto/digests.js";
 import type { Assignment, RoundRecord } from "../generated/values.js";
 import { type Bytes, allDiffer, among, hex, isSortedSet, same, short } from "../model/bytes.js";
-import { enoughFor } from "../rules/check.js";
+import { countEnough, enoughFor } from "../rules/check.js";
 import { methodOf, tierOf } from "../rules/dials.js";
 import { need } from "../rules/need.js";
 import { judged } from "../rules/settle.js";
@@ -111,7 +111,9 @@ export function checkVerdict(exam: Exam): string {
   if (segment) scope += `; this receipt covers only segment ${segment} of a chain`;
   const check = exam.check();
   if (check) {
-    const way = agreed.length >= enoughFor(check) ? "enough in any order" : "confirmed in the drawn order";
+    const lesser =
+      agreed.length >= enoughFor(check) ? "enough because the job allows thin-pool" : "confirmed in the drawn order";
+    const way = agreed.length >= countEnough(check.pool.length, check.copies) ? "enough in any order" : lesser;
     return `${verdict.vote.status}: ${agreed.length} equal claims among ${check.pool.length} operators, ${way}${scope}`;
   }
   return `${verdict.vote.status}: ${agreed.length} equal claim(s)${asked}, in round ${round}${scope}`;

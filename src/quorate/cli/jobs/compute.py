@@ -42,7 +42,7 @@ from quorate.cli.options.help_pages import JOB_END_ERRORS, LOOKUP_ERRORS, REQUES
 from quorate.cli.options.option_cache import PreparedApp
 from quorate.cli.terminal import broken_pipe, foreground, render
 from quorate.cli.terminal.foreground import with_client
-from quorate.client.formatting.run_endings import advise_on_sleepers, failed
+from quorate.client.formatting.run_endings import advise_on_wait, failed
 from quorate.client.wall_clock import now_ms
 from quorate.market.amount_formatting import in_credits
 
@@ -140,8 +140,8 @@ def _print_view(
     if name := name_job(client, view):
         render.say(f"name: {render.printable(name)}")
     render.say(f"state: {view.line}")
-    if view.awaited:
-        render.say(f"fix: {advise_on_sleepers(view)}")
+    if advice := advise_on_wait(view):
+        render.say(f"fix: {advice}")
     if is_joint(view):
         render.say(f"shares: {operators_line(client.operators_of(view.job), 'hold them')}")
     if seen and seen.members and not view.wait_line:  # heartbeats report a wait for a slot as "preparing"

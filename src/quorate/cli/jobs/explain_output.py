@@ -11,7 +11,7 @@ from datetime import datetime
 from quorate.api.error_codes import error_named
 from quorate.cli.jobs.run_summary import describe_quoted_wait, favour_line
 from quorate.cli.terminal import render
-from quorate.client.formatting.run_endings import advise_on_sleepers
+from quorate.client.formatting.run_endings import advise_on_wait
 from quorate.client.formatting.units import odds
 from quorate.errors import QuorateError, cause_and_fix
 from quorate.files.file_formatting import some
@@ -46,9 +46,9 @@ def print_explanation(found: Explanation, view: JobView, trust: tuple[str, ...] 
     render.say(f"job: {found.job}")
     render.say(f"state: {found.state.replace('_', ' ')} (stage {found.stage})")
     is_check = view.proof == CHECK  # it has only one round
-    if view.awaited:
+    if advice := advise_on_wait(view):
         render.say(f"waits: {view.wait_line}")
-        render.say(f"fix: {advise_on_sleepers(view)}")
+        render.say(f"fix: {advice}")
     if view.runs_line:
         render.say(f"runs: {view.runs_line}")
     if found.round and not is_check:

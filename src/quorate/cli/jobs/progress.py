@@ -15,7 +15,7 @@ from quorate.api.error_codes import decode_error
 from quorate.cli.jobs.live_log import LiveLog, work_line
 from quorate.cli.terminal import render
 from quorate.cli.terminal.transfer_display import TransferMeter
-from quorate.client.formatting.run_endings import advise_on_sleepers, more_time, out_of_stack, with_price
+from quorate.client.formatting.run_endings import advise_on_wait, more_time, out_of_stack, with_price
 from quorate.errors import QuorateError
 from quorate.model.runs.trap import RunStatus
 
@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from quorate.client.client import Client
     from quorate.model.responses.views import JobView
 
+BRIEF_HOLD_MS = 15_000
 SHORT_JOB_S = 2.0
 """The live log starts after this delay, so a shorter job shows only its agreed output."""
 
@@ -94,8 +95,10 @@ async def _show_changes(client: Client, job: str, shown: ProgressDisplay, settle
     try:
         async for view in views:
             shown.show(view)
-            if view.awaited and not has_advised:  # a pipe shows no state, and the wait can take days
-                shown.note(f"{view.wait_line}; {advise_on_sleepers(view)}")
+            # A pipe shows no state, and the wait can take days.
+            is_brief = view.is_held and view.elapsed_ms < BRIEF_HOLD_MS
+            if not (has_advised or is_brief) and (advice := advise_on_wait(view)):
+                shown.note(f"{view.wait_line}; {advice}")
                 has_advised = True
             if view.settled or (view.ended and not settled):
                 break

@@ -312,11 +312,9 @@ class JobOptions(TableOptions):
     """Use only providers whose processors are from one vendor, for a native script whose last digits depend on the
     processor."""
     replication: Annotated[int | None, Parameter(group=CHECKED), FOR_REPLICATION] = None
-    """How many providers run the job (default: 4, of which 3 must agree; 3 of 3 if only three fit; with --proof
-    confirm, 2 in a batch and else 3)."""
-    proof: Annotated[Literal[ProofMethod, "confirm"] | None, Parameter(group=CHECKED, help=PROOF_HELP), FOR_PROOF] = (
-        None
-    )
+    """How many runs must agree at least (default: 3). In a vote, how many providers run the job (default: 4, of which
+    3 must agree)."""
+    proof: Annotated[ProofMethod | None, Parameter(group=CHECKED, help=PROOF_HELP), FOR_PROOF] = None
     threshold: Annotated[int | None, Parameter(group=CHECKED), FOR_THRESHOLD] = None
     """With --proof quorum: how many of the providers must agree (default: the network's fraction, usually 7 in 10,
     rounded up)."""
@@ -402,7 +400,8 @@ class JobOptions(TableOptions):
     --wait-seconds it also limits the wait for a slot, and below 900 a late provider then gets a substitute, which
     favours colluders on a busy network."""
     wait_seconds: Annotated[float | None, Parameter(group=CLOCKS), FOR_WAITING] = None
-    """How long providers may wait for a free slot, in seconds, in addition to the transfer (default: up to a day)."""
+    """How long the job may wait, in seconds, in addition to the transfer (default: a day for a free slot, and a week
+    for operators that are offline)."""
     verify_seconds: Annotated[float | None, Parameter(group=CLOCKS), FOR_NETWORKS] = None
     """The timeout for the remaining votes after the first one, in seconds (default: 60)."""
     prove_seconds: Annotated[float | None, Parameter(group=CLOCKS), FOR_PROVING] = None

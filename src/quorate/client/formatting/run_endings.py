@@ -244,13 +244,20 @@ def out_of_stack() -> errors.JobFailed:
     return errors.JobFailed("the program ran out of stack", field="job", fix=fix)
 
 
-def advise_on_sleepers(view: JobView) -> str:
-    """Return the ways out for a job that waits for the operators in `view.awaited`."""
-    return (
-        f"wait, or run quorate cancel {view.job[:12]} and submit it again with --operators and the others' names, or "
-        "with --allow thin-pool (if only two are online, add --replication 2); if an operator has left for good, a "
-        "governor can run quorate network remove"
-    )
+def advise_on_wait(view: JobView) -> str:
+    """Return the ways out for a check that cannot go on by itself, or "" for any other job."""
+    again = f"run quorate cancel {view.job[:12]} and submit it again"
+    removal = "if an operator has left for good, first have a governor run quorate network remove for its machines"
+    if view.awaited and view.is_disputed:  # a smaller pool would hand the decision to whoever has waited for the night
+        return f"wait, or {again} when they are back; {removal}"
+    if view.awaited:
+        ways = "--operators and the others' names, or with --allow thin-pool"
+        return f"wait, or {again} with {ways} (if only two are online, add --replication 2); {removal}"
+    if view.lacks_credits:
+        from quorate.jobs.ledger_refusals import advise_getting_credits
+
+        return f"wait for your other jobs to end, or {advise_getting_credits('YOUR_NAME')}"
+    return "wait; quorate list shows your open jobs, and quorate status what each waits for" if view.is_held else ""
 
 
 def more_time(view: RunTerms) -> str:

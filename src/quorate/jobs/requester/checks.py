@@ -59,7 +59,7 @@ from quorate.model.claim import Commit, Delivery, Opening
 from quorate.model.effects import Effect, Post, Review, Send
 from quorate.model.runs.trap import RunStatus, common_failure
 from quorate.model.units import Millis, NodeId
-from quorate.verify.check.counting import Check
+from quorate.verify.check.counting import Check, judge
 
 POST_AGAIN_MS = 15_000
 SECOND_MACHINE = "another machine of its operator was faster"
@@ -220,7 +220,8 @@ def _ask(state: JobState, event: Reviewed, now: Millis) -> JobStep:
         state.operator_of(slot.member) for slot in list_pending(state) if slot.away_ms
     }.difference(outlook.available)
     is_stuck = not (check.could_stand(present) if check else len(present) >= copies)
-    state = with_check(state, awaited=tuple(sorted(outlook.remaining - present)) if is_stuck else ())
+    awaited = tuple(sorted(outlook.remaining - present)) if is_stuck else ()
+    state = with_check(state, awaited=awaited, is_held=bool(check and judge(check)))
     chosen = check_pace.choose_members(state, check, outlook, event, now)
     return _assign_within_budget(state, chosen, outlook, now) if chosen else (state, ())
 
@@ -320,7 +321,7 @@ def _stop_unneeded(state: JobState, why: str, now: Millis) -> JobStep:
         if not slot.commit:
             state, stop = rounds.drop_member(state, slot, rounds.classify_silence(slot) if slot.away_ms else why, now)
             effects += stop
-    return with_check(state, awaited=(), lacks_credits=False), tuple(effects)
+    return with_check(state, awaited=(), is_held=False, lacks_credits=False), tuple(effects)
 
 
 def _end_undecided(state: JobState, now: Millis) -> JobStep:

@@ -169,7 +169,8 @@ class CheckRecord(msgspec.Struct, frozen=True, kw_only=True):
 
     The escrow covers `places` runs at their limits, and `highest` has the pool's highest prices. `drawn` proves the
     draw that followed the commitment of the `lead`. `awaited` names the absent operators if no result can stand without
-    them. `posted_ms` is the time of the last request to the ledger that is still unmet.
+    them. A result `is_held` if it stands, but for an earlier check. `posted_ms` is the time of the last request to the
+    ledger that is still unmet.
     """
 
     highest: Prices
@@ -178,6 +179,7 @@ class CheckRecord(msgspec.Struct, frozen=True, kw_only=True):
     drawn: Proven | None = None
     distrusted: tuple[str, ...] = ()
     awaited: tuple[str, ...] = ()
+    is_held: bool = False
     lacks_credits: bool = False
     posted_ms: Millis = Millis(0)
     reviewed_ms: Millis = Millis(0)

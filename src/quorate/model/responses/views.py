@@ -100,6 +100,9 @@ class JobView(msgspec.Struct, frozen=True):
         is_checkpoint: Whether the job is a segment of a chain that has asked for another. Its state is `failed`, as for
             any exit code but 0.
         awaited: The operators that are offline, if the job can have no result until some of them return.
+        is_disputed: Whether the results of an unfinished check differ.
+        is_held: Whether the result waits for an earlier job of yours that one of its operators leads.
+        lacks_credits: Whether the job needs a further run, for which your free credits are too few.
     """
 
     job: str
@@ -160,6 +163,9 @@ class JobView(msgspec.Struct, frozen=True):
     votes_on_files: bool = False
     is_checkpoint: bool = False
     awaited: tuple[str, ...] = ()
+    is_disputed: bool = False
+    is_held: bool = False
+    lacks_credits: bool = False
 
     def __post_init__(self) -> None:
         """`phase` equals `doing`. A node of release 0.2.0 omits it."""
@@ -261,7 +267,12 @@ class JobView(msgspec.Struct, frozen=True):
         string if enough of its providers can work."""
         if self.awaited:
             limit = f"; gives up after {format_roughly(self.wait.limit_ms)}" if self.wait else ""
-            return f"waiting for operators to return ({', '.join(self.awaited)}{limit})"
+            why = ", because results differ" if self.is_disputed else ""
+            return f"waiting for operators to return ({', '.join(self.awaited)}{limit}){why}"
+        if self.lacks_credits:
+            return self.doing
+        if self.is_held:
+            return "waiting for an earlier job of yours that one of its operators leads"
         if self.wait is None or not self.wait.cause:
             return ""
         if self.wait.cause == "offline":

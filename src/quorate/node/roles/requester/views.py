@@ -22,7 +22,7 @@ from quorate.jobs.requester.endings import ABANDONED
 from quorate.jobs.requester.receipt import KeptKeys, list_drawn_members, list_shown_members
 from quorate.jobs.requester.receipt import build_receipt as concluded
 from quorate.jobs.requester.state import JobState, Slot
-from quorate.jobs.requester.statements import list_own_statements
+from quorate.jobs.requester.statements import collect_reveals, list_own_statements
 from quorate.jobs.requester.timeouts import ADVICE, name_running_timeout
 from quorate.model.agreement import Agreement, Roster
 from quorate.model.outcome import Delivered, Outcome, Receipt, ending_of
@@ -38,6 +38,7 @@ from quorate.node.node import Node
 from quorate.node.roles.requester.buying.market_state import MarketState
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of, uses_check
+from quorate.verify.verdicts import vote_of
 
 NO_DRAWS = Draws(draws=(), handovers=(), rosters=(), offers=(), bundles=(), stamps=())
 
@@ -224,6 +225,7 @@ def view_of(state: JobState, now_ms: Millis, *, notes: bool = True, wait: Wait |
     ended = bool(state.ended_ms)
     error, detail = state.fault
     scored = state.settled.reputation if job.core.disputes and state.settled else ()
+    check = state.check if state.stage == "round" else None
     return JobView(
         job=state.job_id.hex(),
         state=state.state,
@@ -276,7 +278,10 @@ def view_of(state: JobState, now_ms: Millis, *, notes: bool = True, wait: Wait |
         wait=wait,
         votes_on_files=job.core.votes_on_files,
         is_checkpoint=state.is_checkpoint,
-        awaited=state.check.awaited if state.check and state.stage == "round" else (),
+        awaited=check.awaited if check else (),
+        is_disputed=bool(check and len({vote_of(one) for one in collect_reveals(state.current).values()} - {None}) > 1),
+        is_held=bool(check and check.is_held),
+        lacks_credits=bool(check and check.lacks_credits),
     )
 
 
