@@ -915,7 +915,7 @@ class Builder:
             resources=resources,
             proof=proof,
             left_open=frozenset((*self._open_limits(), *left_open)),
-            names_only_replicas=bool(asked_proof.replicas) and asked_proof.method is None,
+            names_only_replicas=asked_proof.names_only_replicas,
             usual_proof=proof if asked_proof.leaves_place_open(rest) else None,
             vote=self._model_vote(proof),
             name=self._shown_name,

@@ -14,6 +14,7 @@ from quorate.execute.kinds import kind_of
 from quorate.model.buying import Buy
 from quorate.model.demands import Proof, ProofMethod
 from quorate.model.program import Program
+from quorate.privacy.tiers import tier_named
 from quorate.verify.methods import (
     DEFAULT_FOR_ONE,
     DEFAULT_IF_RESULTS_DIFFER,
@@ -40,7 +41,8 @@ def _suits_check(rest: Mapping[str, Any]) -> bool:
 
 def _is_voted(rest: Mapping[str, Any]) -> bool:
     """Return whether a job that cannot have a check gets a vote even without the defaults of `quorate run`."""
-    return rest.get("privacy", ()) in ((), ("padded",))
+    tier = tier_named("private", rest.get("privacy", ()))
+    return not tier.privacy or (bool(tier.step_ms) and not tier.enclave)
 
 
 class RequestedProof(NamedTuple):
@@ -52,6 +54,10 @@ class RequestedProof(NamedTuple):
     one_in: int | None = None
     place: Literal["", "here", "away"] = ""  # on the user's own node, or at providers
     has_native_form: bool = False  # whether the program is a model that runs natively if its results are compared
+
+    @property
+    def names_only_replicas(self) -> bool:
+        return bool(self.replicas) and self.method is None
 
     @property
     def is_proved(self) -> bool:
