@@ -5709,7 +5709,9 @@ type JobList struct {
 // on. votes_on_files: Whether the vote covers only the exit code and the files that the requester has named. The log,
 // the printed output and all other files are then one provider's, and unchecked. is_checkpoint: Whether the job is a
 // segment of a chain that has asked for another. Its state is `failed`, as for any exit code but 0. awaited: The
-// operators that are offline, if the job can have no result until some of them return.
+// operators that are offline, if the job can have no result until some of them return. is_disputed: Whether the
+// results of an unfinished check differ. is_held: Whether the result waits for an earlier job of yours that one of its
+// operators leads. lacks_credits: Whether the job needs a further run, for which your free credits are too few.
 type JobView struct {
 	Job            string      `json:"job"`
 	State          string      `json:"state"`
@@ -5769,6 +5771,9 @@ type JobView struct {
 	VotesOnFiles   bool        `json:"votes_on_files"`
 	IsCheckpoint   bool        `json:"is_checkpoint"`
 	Awaited        []string    `json:"awaited"`
+	IsDisputed     bool        `json:"is_disputed"`
+	IsHeld         bool        `json:"is_held"`
+	LacksCredits   bool        `json:"lacks_credits"`
 }
 
 // Stake that is being withdrawn. It can be slashed until `due_ms`, and is free from then on.

@@ -6401,7 +6401,9 @@ export interface JobList {
  * on. votes_on_files: Whether the vote covers only the exit code and the files that the requester has named. The log,
  * the printed output and all other files are then one provider's, and unchecked. is_checkpoint: Whether the job is a
  * segment of a chain that has asked for another. Its state is `failed`, as for any exit code but 0. awaited: The
- * operators that are offline, if the job can have no result until some of them return.
+ * operators that are offline, if the job can have no result until some of them return. is_disputed: Whether the
+ * results of an unfinished check differ. is_held: Whether the result waits for an earlier job of yours that one of its
+ * operators leads. lacks_credits: Whether the job needs a further run, for which your free credits are too few.
  */
 export interface JobView {
   readonly job: string;
@@ -6462,6 +6464,9 @@ export interface JobView {
   readonly votes_on_files: boolean;
   readonly is_checkpoint: boolean;
   readonly awaited: ReadonlyArray<string>;
+  readonly is_disputed: boolean;
+  readonly is_held: boolean;
+  readonly lacks_credits: boolean;
 }
 
 /**
