@@ -45,4 +45,4 @@ def test_a_function_that_is_not_exact_is_checked_by_another_operator() -> None:
 
 def test_a_stoppable_draft_does_not_take_the_proof_from_the_next_one_of_its_builder() -> None:
     builder = reverse(b"abc")
-    assert [builder.buy(way).build().proof.method for way in ("stoppable", "now")] == ["trust", "rerun"]
+    assert [builder.buy(way).build().proof.method for way in ("stoppable", "now")] == ["trust", "confirm"]
