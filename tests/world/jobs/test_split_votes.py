@@ -101,7 +101,8 @@ def assert_billed(world: World, cpu_ms: int) -> None:
 
 @pytest.mark.parametrize(("program", "billed_ms"), [(SCRIPT, 36), (IMAGE, 64)], ids=["script", "container"])
 def test_a_vote_without_two_equal_results_is_explained_and_paid_after_one_round(program: Any, billed_ms: int) -> None:
-    world = play_scripts(rejected(IN_ANOTHER_ORDER, program=program), providers=8)
+    unchecked = ", or have one provider run it unchecked with --proof trust" if program is IMAGE else ""
+    world = play_scripts(rejected(IN_ANOTHER_ORDER.replace("$", f"{unchecked}$"), program=program), providers=8)
     state = only_job(world)
     assert (len(state.rounds), state.terms.rounds, state.settled.cause) == (1, 2, "settle")
     assert paid(world) == {"price": 4}
