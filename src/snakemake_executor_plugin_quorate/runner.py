@@ -187,9 +187,8 @@ class Runner:
             note=self._say,
         )
         builder.name(step.rule).resources(cpu_cores=step.threads, storage_bytes=step.disk_bytes)
-        builder.allow(
-            "simulated-clock"
-        )  # rules often time their commands for the log, and no setting could accept that
+        # Rules often time their commands for the log, and no setting could accept that.
+        builder.allow("simulated-clock")
         settings = self._settings
         builder.proof(cast("ProofMethod", settings.proof if step.is_voted else "trust"))
         if step.is_voted and settings.replication:

@@ -177,8 +177,12 @@ def check_verdict(parsed: ParsedReceipt) -> str:
     if segment := parsed.job.core.segment:
         scope += f"; this receipt covers only segment {segment} of a chain"
     if check := parsed.check:
-        way = "enough because the job allows thin-pool" if agreed >= check.enough else "confirmed in the drawn order"
-        way = "enough in any order" if agreed >= count_enough(len(check.weights), check.copies) else way
+        if agreed >= count_enough(len(check.weights), check.copies):
+            way = "enough in any order"
+        elif agreed >= check.enough:
+            way = "enough because the job allows thin-pool"
+        else:
+            way = "confirmed in the drawn order"
         return f"{expected.vote.status}: {agreed} equal claims among {len(check.weights)} operators, {way}{scope}"
     last_round = expected.rounds[-1].round
     return f"{expected.vote.status}: {agreed} equal claim(s){threshold_text}, in round {last_round}{scope}"

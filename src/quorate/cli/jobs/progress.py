@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from quorate.model.responses.views import JobView
 
 BRIEF_HOLD_MS = 15_000
+"""A younger job that waits for an earlier one gets no note, because most such waits end at once."""
 SHORT_JOB_S = 2.0
 """The live log starts after this delay, so a shorter job shows only its agreed output."""
 

@@ -39,7 +39,7 @@ def _suits_check(rest: Mapping[str, Any]) -> bool:
     return not (rest.get("privacy") or rest.get("buy") or ("demands" in rest and rest["demands"].bond_micro))
 
 
-def _is_voted(rest: Mapping[str, Any]) -> bool:
+def _defaults_to_vote(rest: Mapping[str, Any]) -> bool:
     """Return whether a job that cannot have a check gets a vote even without the defaults of `quorate run`."""
     tier = tier_named("private", rest.get("privacy", ()))
     return not tier.privacy or (bool(tier.step_ms) and not tier.enclave)
@@ -98,7 +98,8 @@ class RequestedProof(NamedTuple):
             return OWN, ()
         is_open = is_everyday and self.replicas is None and not self.threshold
         if name is None and not _suits_check(rest):
-            is_open = is_open or (_is_voted(rest) and self.replicas is None and not (self.threshold or self.one_in))
+            has_numbers = self.replicas is not None or self.threshold or self.one_in
+            is_open = is_open or (_defaults_to_vote(rest) and not has_numbers)
             name = QUORUM.method if is_open or (self.replicas or 1) > 1 else DEFAULT_FOR_ONE
         if is_open and name in (None, CONFIRM.method, QUORUM.method):
             proof = QUORUM if name == QUORUM.method else CONFIRM

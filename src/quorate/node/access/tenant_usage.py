@@ -119,7 +119,7 @@ class TenantUsage:
         if job.core.disputes:
             return job.core.budget_micro
         panel = self._requester.contracts.panel_prices(job.core.call.contract) if job.core.call else None
-        found = self._requester.market.terms_for(
+        found = self._requester.market.try_match(
             job, self._requester.jobs.live.values(), self._clock.now_ms(), panel or ()
         )
         if found is None:

@@ -46,8 +46,12 @@ class Check(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def enough(self) -> int:
         """The number of agreeing operators that suffices wherever they are in the order."""
-        results = {claim for claim in self.claims.values() if not claim.is_cut_short}
-        return count_enough(self.operators, self.copies, self.allows_thin_pool and len(results) < 2)
+        return count_enough(self.operators, self.copies, self.allows_thin_pool and not self.has_differing_results)
+
+    @property
+    def has_differing_results(self) -> bool:
+        """Whether two finished runs differ. Unlike `is_disputed`, this does not depend on who leads."""
+        return len({claim for claim in self.claims.values() if not claim.is_cut_short}) > 1
 
     @property
     def is_disputed(self) -> bool:

@@ -18,11 +18,12 @@ from quorate.errors import JobError, NotFinished, QuorateError, ResultGone
 from quorate.jobs.explain import list_outvoted_operators, list_setbacks
 from quorate.jobs.requester import local_jobs
 from quorate.jobs.requester.absences import has_split_vote, is_waiting_for_absent
+from quorate.jobs.requester.check_state import read_check
 from quorate.jobs.requester.endings import ABANDONED
 from quorate.jobs.requester.receipt import KeptKeys, list_drawn_members, list_shown_members
 from quorate.jobs.requester.receipt import build_receipt as concluded
 from quorate.jobs.requester.state import JobState, Slot
-from quorate.jobs.requester.statements import collect_reveals, list_own_statements
+from quorate.jobs.requester.statements import list_own_statements
 from quorate.jobs.requester.timeouts import ADVICE, name_running_timeout
 from quorate.model.agreement import Agreement, Roster
 from quorate.model.outcome import Delivered, Outcome, Receipt, ending_of
@@ -38,7 +39,6 @@ from quorate.node.node import Node
 from quorate.node.roles.requester.buying.market_state import MarketState
 from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of, uses_check
-from quorate.verify.verdicts import vote_of
 
 NO_DRAWS = Draws(draws=(), handovers=(), rosters=(), offers=(), bundles=(), stamps=())
 
@@ -279,7 +279,7 @@ def view_of(state: JobState, now_ms: Millis, *, notes: bool = True, wait: Wait |
         votes_on_files=job.core.votes_on_files,
         is_checkpoint=state.is_checkpoint,
         awaited=check.awaited if check else (),
-        is_disputed=bool(check and len({vote_of(one) for one in collect_reveals(state.current).values()} - {None}) > 1),
+        is_disputed=bool(check and (claims := read_check(state)) and claims.has_differing_results),
         is_held=bool(check and check.is_held),
         lacks_credits=bool(check and check.lacks_credits),
     )

@@ -258,7 +258,7 @@ class MarketState:
         offers = {listing.offer.provider: listing.offer for listing in (*lasts, *listings)}
         return build_quote(asked, found, offers, request.colluders_per_mille, request.program)
 
-    def terms_for(self, job: Job, jobs: Iterable[JobState], now_ms: Millis, panel: tuple[Prices, ...]) -> Match | None:
+    def try_match(self, job: Job, jobs: Iterable[JobState], now_ms: Millis, panel: tuple[Prices, ...]) -> Match | None:
         """Return the terms that a job would get now, or None. Raise the same errors as `quote`."""
         check_caps(job, self._genesis)
         require_compatible_options(job.core)
