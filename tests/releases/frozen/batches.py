@@ -53,7 +53,8 @@ def require_batches_go_on(commands: Commands, said: dict[str, Any]) -> None:
     ids, files = said["ids"], commands.folder / "files"
     for batch in ids.values():
         progress = commands.ask(HOME, f"status {batch}")
-        assert (progress["state"], progress["done"]) == ("ended", progress["runs"]), progress
+        errors = [run["error"] for run in commands.ask(HOME, f"list {batch}")["runs"] if run["error"]]
+        assert (progress["state"], progress["done"], errors) == ("ended", progress["runs"], []), progress
     for kind in sorted(ids.keys() & {"confirmed", "each", "map", "rows"}):
         jobs = {run["file"]: run["job"] for run in commands.ask(HOME, f"list {ids[kind]}")["runs"]}
         assert said["jobs"][kind].items() <= jobs.items(), "a run was paid for twice"

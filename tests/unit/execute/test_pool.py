@@ -517,7 +517,7 @@ async def test_a_worker_that_does_not_get_ready_is_a_typed_error(code):
 
 
 async def test_a_worker_that_hangs_at_the_start_is_killed():
-    pool = WorkerPool(PoolSettings(slots=1, start_s=0.5, command=wrapped("import time; time.sleep(60)")))
+    pool = WorkerPool(PoolSettings(slots=1, ready_s=0.5, command=wrapped("import time; time.sleep(60)")))
     with pytest.raises(WorldError, match="timed out waiting for a worker process to start"):
         await asyncio.wait_for(pool.start(), 5)
     assert pool.pids == ()

@@ -37,6 +37,7 @@ class PoolSettings(NamedTuple):
     compile_s: float = 20.0
     framed_bytes_max: int = 256 * KIB
     start_s: float = 20.0
+    ready_s: float = 120.0  # a new worker runs no guest yet, and on a busy machine its imports take many seconds
     idle_s: float = 30.0
     poll_s: float = 1.0
     halted_polls: int = 10

@@ -509,7 +509,7 @@ class WorkerClocks:
     def _find_deadline(self, child: Child) -> float | None:
         """Return the deadline for the worker's start, its current step or its idle time, or None if it has none."""
         if not child.ready:
-            return child.head_since + self._settings.start_s
+            return child.head_since + self._settings.ready_s
         if child.steps:
             return child.head_since + child.steps[0].limit_s
         # Ignore exiting workers. Otherwise all idle workers would stop at once, and a new one would have to start.
