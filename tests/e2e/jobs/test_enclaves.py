@@ -128,7 +128,7 @@ def test_the_same_computation_in_the_jail_on_shares_and_in_the_enclave(network: 
     needs_runtime("python-small")
     numbers, receipts = [3, 4, 12], list[Receipt]()
     on_shares = qs.program(lambda secret: qs.sum(secret * secret))
-    function = job(home=str(network.home), replication=3, runtime="python-small")(squares)
+    function = job(home=str(network.home), proof="quorum", replication=3, runtime="python-small")(squares)
     for compute in (
         lambda: function(numbers),
         lambda: on_shares.run(qs.secret(numbers, range=(0, 20)), home=network.home),
