@@ -101,7 +101,8 @@ class Executor(AbstractExecutor):
             raise WorkflowError("--quorate-replication does not apply to a vote; fix: omit --quorate-proof")
         if settings.replication is not None and settings.replication < COPIES_MIN:
             raise WorkflowError(f"--quorate-replication is out of range; fix: pass at least {COPIES_MIN}")
-        for name in sorted({*settings.local, *settings.unchecked} - {rule.name for rule in self.workflow.rules}):
+        named = {*settings.local, *settings.unchecked, *settings.simulated_clock}
+        for name in sorted(named - {rule.name for rule in self.workflow.rules}):
             raise WorkflowError(f"the workflow has no rule {name}; fix: pass a name that --list-rules prints")
         for path in settings.files:
             if not os.path.exists(path):
@@ -185,6 +186,8 @@ class Executor(AbstractExecutor):
             if result.refuted_by:
                 raise errors.JobFailed(view.jury_line, fix="run Snakemake again")
             results.require_success(step, result, printed)
+            if step.rule not in self._settings.simulated_clock:
+                results.require_true_durations(compute, step, result)
             for path in step.outputs:
                 if is_unchecked:
                     self._unchecked.put(path, step.rule)

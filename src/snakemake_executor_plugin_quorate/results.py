@@ -11,7 +11,9 @@ from typing import NamedTuple
 
 import quorate
 from quorate import errors
+from quorate.client.records.clock_and_seed_check import describe_false_duration
 from quorate.client.results.remarks import Remark, find_remarks
+from quorate.model.demands import SIMULATED_CLOCK
 from quorate.receipt.verify import to_json
 from snakemake_executor_plugin_quorate.commands import STEP_DIRECTORY
 from snakemake_executor_plugin_quorate.records import STATE_DIRECTORY
@@ -37,7 +39,7 @@ class Printed(NamedTuple):
 def fetch_result(compute: quorate.Quorate, view: quorate.JobView) -> quorate.Result:
     """Return the result of a settled job. Raises QuorateError, with this plugin's advice if the vote has split."""
     try:
-        return compute.wait(view.job)
+        return compute.wait(view.job).allow(SIMULATED_CLOCK)  # its logs are saved before `require_true_durations`
     except errors.JobRejected as error:
         if not view.has_split_vote:
             raise
@@ -175,6 +177,16 @@ def list_undeclared(step: Step, result: quorate.Result) -> list[str]:
     written = [*result.unchecked.files, *result.unchecked.omitted] if result.unchecked else list(result.files())
     declared = {*step.patterns, EARLIER_EXECUTABLES}
     return [path for path in written if not (is_below(path, declared) or _is_log(step, path))]
+
+
+def require_true_durations(compute: quorate.Quorate, step: Step, result: quorate.Result) -> None:
+    """Raise BadScript if the command has measured a duration on the simulated clock."""
+    if error := describe_false_duration(compute.origin_of(result.job), result):
+        error.fix = (
+            f"if only its log has the duration, pass --quorate-simulated-clock {step.rule}, which takes this result "
+            f"without paying again; for the real clock, pass --quorate-local {step.rule}"
+        )
+        raise error
 
 
 def require_success(step: Step, result: quorate.Result, printed: Printed) -> None:

@@ -187,8 +187,6 @@ class Runner:
             note=self._say,
         )
         builder.name(step.rule).resources(cpu_cores=step.threads, storage_bytes=step.disk_bytes)
-        # Rules often time their commands for the log, and no setting could accept that.
-        builder.allow("simulated-clock")
         settings = self._settings
         builder.proof(cast("ProofMethod", settings.proof if step.is_voted else "trust"))
         if step.is_voted and settings.replication:

@@ -57,3 +57,7 @@ class ExecutorSettings(ExecutorSettingsBase):
             "RULE", "Rules to run at one provider, without a check. Their outputs and all that follows are unchecked."
         ),
     )
+    simulated_clock: list[str] = field(
+        default_factory=list,
+        metadata=_describe_list("RULE", "Rules that may measure durations, although those are too short in a check."),
+    )

@@ -131,6 +131,26 @@ def test_a_workflow_runs_with_a_vote_and_a_receipt_for_each_step(net: Network, f
     assert "Nothing to be done" in flow.run()
 
 
+def test_a_rule_that_measures_a_duration_fails_with_fixes_that_work(flow: Workflow) -> None:
+    flow.write(
+        "Snakefile",
+        """
+        rule timed:
+            output: "took"
+            log: "timed.log"
+            shell: "echo begun > {log}; {{ time :; }} 2> {output}"
+        """,
+    )
+    printed = flow.run(exit_code=1)
+    for words in ("measured a duration", "--quorate-simulated-clock timed", "--quorate-local timed"):
+        assert words in printed
+    assert (flow.read("timed.log"), (flow.folder / "took").exists()) == ("begun\n", False)
+    flow.run("--quorate-simulated-clock", "timed")
+    assert "real" in flow.read("took")
+    flow.run("--forceall", "--quorate-local", "timed")
+    assert len(flow.list_jobs()) == 1
+
+
 def test_the_files_that_a_command_names_are_sent(flow: Workflow) -> None:
     flow.write("scripts/join.sh", '#!/bin/bash\ncat "${1#*=}" "$2"\n')
     (flow.folder / "scripts/join.sh").chmod(0o755)
