@@ -7,6 +7,7 @@ starter differs from the last released edition.
 
 from __future__ import annotations
 
+import json
 import struct
 import subprocess
 import sys
@@ -17,6 +18,8 @@ from pathlib import Path
 from quorate.execute.determinism.pinning import FOLDER, GLIBC_MIN, locate_shim
 from quorate.execute.native.edition_starter import read_starter
 from quorate.execute.native.editions import EDITIONS
+from quorate.execute.sandbox import durations
+from quorate.guest.starter.r_startup import build_clock_watcher
 
 EXECUTE = FOLDER.parent
 LAST_RELEASED = max(edition for edition in EDITIONS if edition.release)
@@ -30,11 +33,12 @@ WITHOUT_LIBC = [
     *("-target", "x86_64-linux-musl", "-static", "-nostdlib", "-ffreestanding", "-fno-stack-protector"),
     *(f"-isystem{HEADERS / name}" for name in ("x86_64-linux-musl", "generic-musl", "x86-linux-any", "any-linux-any")),
 ]
+R_WATCHER = json.dumps(build_clock_watcher(f"/dev/shm/{durations.FILE_NAME}"))
 DT_FLAGS_1 = 0x6FFFFFFB
 DF_1_NOW = 0x01
 DF_1_INITFIRST = 0x20
 BUILDS = {
-    OPEN_SHIM: [*PRELOADED, *PINS, *SHIM_SOURCES],
+    OPEN_SHIM: [*PRELOADED, *PINS, f"-DR_WATCHER={R_WATCHER}", *SHIM_SOURCES],
     "determinism/loader.bin": [
         *WITHOUT_LIBC,
         *PINS,

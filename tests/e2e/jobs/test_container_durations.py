@@ -11,6 +11,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
+from tests.support.bytecode.contract_replay import need
 from tests.support.commands import is_refused, quorate
 from tests.support.networks.network import Network, running
 from tests.support.programs.images import entry, layer, link, require_containers
@@ -26,6 +27,7 @@ from quorate.execute.determinism.pinning import pins_digest
 from quorate.execute.engine import Execution, Limits
 from quorate.files.recorded_texts import list_recorded_texts
 from quorate.guest.starter import RECORD
+from quorate.guest.starter.r_startup import build_clock_watcher
 from quorate.model.runs.workspace import NO_WORKSPACE, RunFile
 from quorate.model.units import MIB
 from quorate.node.deployment.configs import Switches
@@ -37,6 +39,16 @@ PYTHONS = {"python": sys.executable, "system-python": "/usr/bin/python3"}
 """Debian's interpreter is of another version, and reads the clock whenever it takes a lock."""
 TIMED_PYTHON = "import time\nstart = time.time()\nsum(range(1000))\nprint(time.time() - start)\n"
 TIMED_SHELL = "a=$(date +%s); time :; echo took $(($(date +%s) - a)) $SECONDS >&2\n"
+TIMED_PERL = "my $start = times; print times - $start;"
+LIKE_R = """#include <stdio.h>
+#include <stdlib.h>
+#include <time.h>
+int main(void) {
+    clock_gettime(CLOCK_REALTIME, &(struct timespec){0});
+    FILE *startup = getenv("R_TESTS") ? fopen(getenv("R_TESTS"), "r") : NULL;
+    for (int letter; startup && (letter = getc(startup)) != EOF;) putchar(letter);
+}"""
+"""Reads the clock, and then its startup file, as R does. The tests of native scripts run that code in the real R."""
 UNTIL = "import time\nstart = time.monotonic()\nwhile time.monotonic() - start < %d:\n    sum(range(2000))\n"
 
 
@@ -59,11 +71,13 @@ def image(tmp_path_factory: pytest.TempPathFactory) -> Path:
         link("bin/time", "busybox"),
         entry("usr/bin/tool.py", TIMED_PYTHON.encode()),
         entry("usr/bin/tool.sh", TIMED_SHELL.encode()),
+        entry("usr/bin/tool.pl", TIMED_PERL.encode()),
+        entry("usr/bin/tool.R", b""),
         entry("usr/bin/start.sh", b'"$@"; :'),
         entry("app/own.py", TIMED_PYTHON.encode()),
         entry("app/own.sh", TIMED_SHELL.encode()),
     )
-    programs = layer_of_programs("bash", "busybox", "date", "dd", "mkfifo", "sleep", "timeout")
+    programs = layer_of_programs("bash", "busybox", "date", "dd", "mkfifo", "perl", "sleep", "timeout")
     path = tmp_path_factory.mktemp("image") / "tools.tar"
     path.write_bytes(oci_archive([*pythons, programs, scripts], {}))
     return path
@@ -124,6 +138,7 @@ def list_durations(done: Execution) -> list[str]:
         ),
         ("system-python sent", TIMED_PYTHON),
         ("python -m timeit pass", ""),
+        ("perl sent", TIMED_PERL),
     ],
 )
 def test_a_measurement_is_recorded(run: Run, command: str, sent: str) -> None:
@@ -145,7 +160,8 @@ def test_a_program_counts_only_if_it_was_sent(run: Run) -> None:
         ("date -d 2020-01-01 +%s; date --date=2020-02-01 +%s; date -r sent +%s", ""),
         ("echo $EPOCHREALTIME $RANDOM $(echo $RANDOM); printf '%(%T)T'", ""),
         ("timeout 5 sleep 0.1; read -t 0.1 < <(sleep 0.3) || :", ""),
-        ("bash /usr/bin/tool.sh; python /usr/bin/tool.py", ""),
+        ("bash /usr/bin/tool.sh; python /usr/bin/tool.py; perl /usr/bin/tool.pl", ""),
+        ("perl sent", "print time, rand, scalar localtime for 1 .. 9"),
         ("python sent; system-python sent", "import time\nfor _ in range(9): print(time.time(), flush=True)\n"),
         ("system-python sent", "import _tracemalloc\n_tracemalloc.start()\nprint(list(map(str, range(99))))\n"),
         ("mkfifo /dev/shm/.pins-durations", ""),
@@ -176,6 +192,15 @@ def test_hyperfine_does_not_repeat_its_command_without_end(run: Run) -> None:
     program = Path(shutil.which("bash") or "").read_bytes()  # it stands in for hyperfine, which has no other mark
     done = run("(exec -a hyperfine ./sent -c 'n=0; while ((SECONDS < 3)); do n=$((n + 1)); done; echo $n')", program)
     assert int(done.output) < 10
+
+
+def test_r_gets_the_watcher_unless_it_runs_an_installed_script(run: Run, tmp_path: Path) -> None:
+    need("cc")
+    subprocess.run(["cc", "-x", "c", "-o", tmp_path / "R", "-"], input=LIKE_R, text=True, check=True)
+    program = (tmp_path / "R").read_bytes()
+    watcher = build_clock_watcher("/dev/shm/.pins-durations").encode()
+    for arguments, expected in (("--file=own.R", watcher), ("-e 1", watcher), ("--file=/usr/bin/tool.R", b"")):
+        assert run(f"(exec -a R ./sent {arguments})", program).output == expected
 
 
 def test_waits_are_recorded_with_their_length(run: Run) -> None:

@@ -444,13 +444,7 @@ on_load("parallel", function(space) {
 })
 """
 
-_RANDOM = r"""
-is_seeded <- FALSE
-record_unseeded_draws <- function(...) {
-  state <- get0(".Random.seed", globalenv(), inherits = FALSE)
-  # Compiled packages set the generator up without drawing. Its position is then still 624.
-  if (!is_seeded && length(state) > 1 && state[2] != 624L) record("random", "")
-}
+_CLOCK = r"""
 # The shim takes a look for one of these paths as a message; see own_time.c.
 Sys.time <- base::Sys.time
 # See durations.c. A reading of the wall clock is true if the job has either file, and one of the processor's only if
@@ -485,6 +479,15 @@ replace_in(baseenv(), "date", function() {
   if (is_own(parent.frame())) file.exists("/dev/job/clock")
   date()
 })
+"""
+
+_RANDOM = r"""
+is_seeded <- FALSE
+record_unseeded_draws <- function(...) {
+  state <- get0(".Random.seed", globalenv(), inherits = FALSE)
+  # Compiled packages set the generator up without drawing. Its position is then still 624.
+  if (!is_seeded && length(state) > 1 && state[2] != 624L) record("random", "")
+}
 record_clock_seed <- function(seed) {
   if (is.na(seed) || seed < 1e9 || abs(as.numeric(Sys.time()) - seed) > 2) return()
   record("clock_seed", sprintf("%.0f", floor(seed)))
@@ -503,15 +506,25 @@ reg.finalizer(environment(), record_unseeded_draws, onexit = TRUE)
 """
 
 
+def _enclose(code: str) -> str:
+    """Below the namespace of base, a script's own `paste` or `file` cannot take the place of R's."""
+    return f"local(envir = new.env(parent = .BaseNamespaceEnv), {{\n{code}}})\n"
+
+
+def build_clock_watcher(journal: str) -> str:
+    """Return the part that the shim runs in the R of a container, which may be too old for it."""
+    code = f'JOURNAL <- "{journal}"' + _TOOLS + _CLOCK
+    return f'Sys.unsetenv("R_TESTS")\ninvisible(try(silent = TRUE, {_enclose(code)}))\n'
+
+
 def install() -> None:
     """R's system profile reads the file that `R_TESTS` names. Unlike a site profile, it does so under `--vanilla`."""
     os.makedirs(VARIABLES["R_LIBS_USER"])
     code = f'JOURNAL <- "{JOURNAL}"\nDOWNLOADS <- "{DOWNLOADS}"'
     code += f"\nJOB_FOLDER <- rawToChar(as.raw(c({', '.join(map(str, os.getcwdb()))})))"
-    code += _TOOLS + _PACKAGES + _FILES + _DOCUMENTS + _DESKTOP + _NETWORK + _MACHINE + _RANDOM
+    code += _TOOLS + _PACKAGES + _FILES + _DOCUMENTS + _DESKTOP + _NETWORK + _MACHINE + _CLOCK + _RANDOM
     with open(f"{FOLDER}/startup.R", "w") as file:
-        # Below the namespace of base, a script's own `paste` or `file` cannot take the place of R's.
-        file.write(f"local(envir = new.env(parent = .BaseNamespaceEnv), {{\n{code}}})\n")
+        file.write(_enclose(code))
     os.environ["R_TESTS"] = f"{FOLDER}/startup.R"
     for name, value in VARIABLES.items():
         os.environ.setdefault(name, value)

@@ -30,6 +30,7 @@ WEAK struct variable *var_lookup(const char *, void *);
 WEAK extern void *global_variables;
 WEAK extern char *the_printed_command_except_trap;
 WEAK extern int executing;
+WEAK int perl_run(void *);
 
 static const char *const TIMERS[] = {"time", "hyperfine", "multitime", NULL};
 static const char *const SOFTWARE_FOLDERS[] = {"/usr/", "/opt/", "/lib", "/sbin/", "/etc/", "/nix/", "/gnu/", NULL};
@@ -65,6 +66,18 @@ void load_python_watcher(void) {
                         : NULL;
     object *result = names ? PyRun_StringFlags(PYTHON_PACKAGE, FILE_INPUT, names, names, NULL) : NULL;
     result ? Py_DecRef(result) : PyErr_Clear();
+}
+
+static bool is_own_r;
+
+/* R reads the clock before its system profile, which runs the file that R_TESTS names. scripts/shim.py takes R_WATCHER
+   from the starter. */
+static void load_r_watcher(void) {
+    char path[32];
+    long file = nameless_file(O_CLOEXEC);
+    snprintf(path, sizeof path, "/proc/self/fd/%ld", file);
+    if (KERNEL(write, file, R_WATCHER, sizeof R_WATCHER - 1) == sizeof R_WATCHER - 1)
+        setenv("R_TESTS", path, false);
 }
 
 static PER_THREAD bool is_asking;
@@ -188,9 +201,14 @@ static void watch_bash(enum reading_kind kind, void *caller) {
 /* Takes a reading of any program but Python. Returns whether it is left to watch_reading(). */
 bool watch_image_program(enum reading_kind kind, bool has_fraction, void *caller) {
     static enum { UNKNOWN, TOOL, BASH, DATE, TIMER, OWN } role;
-    if (role == UNKNOWN) {
+    if (role == UNKNOWN && is_own_r) {
+        role = TOOL; /* the watcher decides which of its readings count */
+        load_r_watcher();
+    } else if (role == UNKNOWN) {
         if (var_lookup && &global_variables && &executing)
             role = runs_installed_script(KERNEL(getpid, 0)) ? TOOL : BASH;
+        else if (perl_run)
+            role = runs_installed_script(KERNEL(getpid, 0)) ? TOOL : OWN;
         else if (is_timer()) /* whoever has started it, because an entry point may only pass on the user's command */
             role = TIMER;
         else if (is_printing_unix_time)
@@ -212,4 +230,7 @@ ON_LOAD void begin(int count, char **words) {
         is_timeit_command |= !strcmp(words[index - 1], "-m") && !strcmp(words[index], "timeit");
     if (is_timeit_command)
         note_duration(0);
+    is_own_r = count && settings()->has_image && !strcmp(basename(words[0]), "R");
+    for (int index = 1; index < count && is_own_r; index++)
+        is_own_r = strncmp(words[index], "--file=", 7) || !is_installed(words[index] + 7);
 }
