@@ -30,7 +30,6 @@ WEAK struct variable *var_lookup(const char *, void *);
 WEAK extern void *global_variables;
 WEAK extern char *the_printed_command_except_trap;
 WEAK extern int executing;
-WEAK int perl_run(void *);
 
 static const char *const TIMERS[] = {"time", "hyperfine", "multitime", NULL};
 static const char *const SOFTWARE_FOLDERS[] = {"/usr/", "/opt/", "/lib", "/sbin/", "/etc/", "/nix/", "/gnu/", NULL};
@@ -68,7 +67,7 @@ void load_python_watcher(void) {
     result ? Py_DecRef(result) : PyErr_Clear();
 }
 
-static bool is_own_r;
+static bool runs_own_r_code;
 
 /* R reads the clock before its system profile, which runs the file that R_TESTS names. scripts/shim.py takes R_WATCHER
    from the starter. */
@@ -201,13 +200,13 @@ static void watch_bash(enum reading_kind kind, void *caller) {
 /* Takes a reading of any program but Python. Returns whether it is left to watch_reading(). */
 bool watch_image_program(enum reading_kind kind, bool has_fraction, void *caller) {
     static enum { UNKNOWN, TOOL, BASH, DATE, TIMER, OWN } role;
-    if (role == UNKNOWN && is_own_r) {
+    if (role == UNKNOWN && runs_own_r_code) {
         role = TOOL; /* the watcher decides which of its readings count */
         load_r_watcher();
     } else if (role == UNKNOWN) {
         if (var_lookup && &global_variables && &executing)
             role = runs_installed_script(KERNEL(getpid, 0)) ? TOOL : BASH;
-        else if (perl_run)
+        else if (!strncmp(program_invocation_short_name, "perl", 4))
             role = runs_installed_script(KERNEL(getpid, 0)) ? TOOL : OWN;
         else if (is_timer()) /* whoever has started it, because an entry point may only pass on the user's command */
             role = TIMER;
@@ -230,7 +229,7 @@ ON_LOAD void begin(int count, char **words) {
         is_timeit_command |= !strcmp(words[index - 1], "-m") && !strcmp(words[index], "timeit");
     if (is_timeit_command)
         note_duration(0);
-    is_own_r = count && settings()->has_image && !strcmp(basename(words[0]), "R");
-    for (int index = 1; index < count && is_own_r; index++)
-        is_own_r = strncmp(words[index], "--file=", 7) || !is_installed(words[index] + 7);
+    runs_own_r_code = count && settings()->has_image && !strcmp(basename(words[0]), "R");
+    for (int index = 1; index < count && runs_own_r_code; index++)
+        runs_own_r_code = strncmp(words[index], "--file=", 7) || !is_installed(words[index] + 7);
 }
