@@ -146,7 +146,7 @@ def test_an_option_of_webassembly_keeps_a_script_there_or_is_refused(client, opt
     ("text", "options", "why"),
     [
         (EITHER, {"public": True}, "jury"),
-        (EITHER, {"inputs": [b""] * 100}, "imports are slow"),
+        (EITHER, {"inputs": [b""] * 150}, "imports are slow"),
     ],
 )
 def test_a_script_that_webassembly_serves_better_stays_there_by_name(client, text, options, why) -> None:
@@ -201,18 +201,18 @@ def test_a_key_keeps_the_lane_of_its_job(client, monkeypatch) -> None:
 
 @pytest.mark.spoils
 def test_a_script_falls_back_by_name_if_too_few_offer_native(network, client, monkeypatch) -> None:
-    name = network.providers[0]
-    with monkeypatch.context() as provider:
-        provider.setenv(host_requirements.VARIABLE, "off")
-        network.kill(name)
-        network.respawn(name)
+    for name in network.providers[:2]:
+        with monkeypatch.context() as provider:
+            provider.setenv(host_requirements.VARIABLE, "off")
+            network.kill(name)
+            network.respawn(name)
     until(lambda: not client.fit(builder(EITHER).build()).draft.origin.is_native, 60, 0.3)
     done = typed(network, "run job.py")
     assert done.stdout == "wasi\n"
-    assert "in WebAssembly, not natively: only 3 of 4 operators offer native; fix:" in done.stderr
+    assert "in WebAssembly, not natively: only 2 of 4 operators offer native; fix:" in done.stderr
     wheel("fast", {"fast.py": ""}, tag="py3-none-linux_x86_64")
     compiled = needing("fast @ file:wheels/fast-1.0-py3-none-linux_x86_64.whl") + "import fast"
-    assert client.fit(builder(compiled).build()).draft.proof.replicas == 3
+    assert client.fit(builder(compiled).replication(2).build()).draft.origin.is_native
     operator = next(one.operator for one in client.members() if network.ids[name].hex() == one.id)
     with pytest.raises(
         MissingPackage, match=r"fast is compiled; the script needs the runtime native.*runtime add native"

@@ -49,6 +49,8 @@ def test_each_command_explains_a_split_vote(network: Network, tmp_path: Path, mo
         assert (done.returncode, done.stderr.splitlines()[-1]) == (52, f"quorate: error: {LINE}")
     assert not Path("out.csv").exists()
     assert json.loads(quorate(network.home, "status", "--watch", "--json").stdout.splitlines()[-1])["detail"] == LINE
+    with network.client() as client:  # the ledger waits for claims that the node may have left out
+        client.wait_settled(client.list(1)[0].job)
     assert quorate(network.home, "receipt").returncode == 0
     assert quorate(network.home, "verify", "receipt.json").returncode == 0
     assert "the kernel is the wall" in Path("receipt.json").read_text()
