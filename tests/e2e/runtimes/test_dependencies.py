@@ -54,7 +54,8 @@ def private(program: Linked, data: bytes) -> Draft:
 
 
 def public(program: Linked, data: bytes) -> Draft:
-    return builder_of(program).public_input(data).replication(3).build()
+    """It is a vote, so that the test knows which members are drawn."""
+    return guests.voted(builder_of(program).public_input(data)).build()
 
 
 def test_a_private_job_over_three_levels(network: Network, client: Quorate) -> None:
