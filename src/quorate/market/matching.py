@@ -16,7 +16,7 @@ ledger reports for the panel, so the budget removes no offer. Until a panel exis
 from __future__ import annotations
 
 from collections import defaultdict, deque
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from itertools import islice
 from statistics import median_low
@@ -160,9 +160,7 @@ def match(request: MatchRequest, listings: Sequence[Listing], scores: Scores) ->
     if uses_check(request.job.core.proof):
         return _match_check(request, listings, scores)
     passed, removed, _ = _filter_offers(request, listings, scores)
-    removed[:0] = (
-        Removal(provider, UNREACHABLE, why) for provider in scores.unheard if (why := scores.absence(provider))
-    )
+    removed[:0] = _list_unreachable(scores.unheard, scores)
     fitting = [listing._replace(offer=priced(request.job.core, listing.offer)) for listing in passed]
     if request.job.core.call:
         return _match_call(request, sorted(fitting, key=_provider), removed, scores)
@@ -180,6 +178,10 @@ def match(request: MatchRequest, listings: Sequence[Listing], scores: Scores) ->
         detail = too_few(request.job.core, _count_positions(request, fitting), listings, rules)
         return NoMatch("CohortTooLarge", detail if listings or removed else NO_PROVIDERS, tuple(removed))
     return terms_among(request, fitting, scores, removed)
+
+
+def _list_unreachable(providers: Iterable[NodeId], scores: Scores) -> list[Removal]:
+    return [Removal(provider, UNREACHABLE, why) for provider in providers if (why := scores.absence(provider))]
 
 
 def _match_check(request: MatchRequest, valid: Sequence[Listing], scores: Scores) -> Match | NoMatch:
@@ -205,9 +207,10 @@ def _match_check(request: MatchRequest, valid: Sequence[Listing], scores: Scores
     if alike.divided:
         return NoMatch("CohortTooLarge", alike.divided, tuple(removed))
     if awake.isdisjoint(map(_provider, fitting)):  # more likely this node is cut off than everybody asleep
-        removed += [Removal(key, UNREACHABLE, why) for key in map(_provider, fitting) if (why := scores.absence(key))]
+        removed += _list_unreachable(map(_provider, fitting), scores)
         fitting = []
     if operators(fitting) < core.proof.replicas:
+        removed += _list_unreachable(scores.unheard, scores)
         detail = too_few(core, operators(fitting), listings, [removal.rule for removal in removed])
         return NoMatch("CohortTooLarge", detail if listings or removed else NO_PROVIDERS, tuple(removed))
     kept = {removal.provider for removal in removed if removal.rule in ("price", "expired")}

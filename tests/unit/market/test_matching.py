@@ -537,3 +537,11 @@ def test_the_full_pool_of_a_check_does_not_depend_on_who_is_away() -> None:
     at_night = awake._replace(absence=lambda provider: "is silent" * (provider[0] % 2))
     pools = (found(request(proof=CHECK), offers, scores).roster for scores in (awake, at_night))
     assert len(set(pools)) == 1
+
+
+@pytest.mark.parametrize("proof", [CHECK, quorum(3)], ids=["check", "vote"])
+def test_providers_whose_offers_never_arrive_are_named_as_unreachable(proof: Proof) -> None:
+    scores = Scores({}, {}, absence=lambda provider: "cannot be reached", unheard=[node(1), node(2)])
+    answer = match(request(proof=proof), [], scores)
+    assert isinstance(answer, NoMatch)
+    assert "2 more cannot be reached" in answer.detail

@@ -156,7 +156,7 @@ def create(
         render.say(f"other validators must also reach port {addresses[-1].port}")
     say_listener(home)
     print_invitation(invitation)
-    render.note("for each further operator: quorate network add HOST, or network invite; a vote needs three")
+    render.note("for each further operator: quorate network add HOST, or network invite; a check needs three")
     if not extras.runs_jobs:
         render.note("this node buys all your jobs; to run them here: quorate node stop, then node start --runs-jobs")
     if founding.validators:

@@ -3,7 +3,7 @@ are public nodes that relay between the others; only some networks have them."""
 
 UNREACHABLE = "unreachable"
 """The name of the matching rule that excludes unreachable providers."""
-NO_PROVIDERS = "no provider has a standing offer; fix: quorate network invite at a governor; a vote needs three"
+NO_PROVIDERS = "no provider has a standing offer; fix: quorate network invite at a governor; a check needs three"
 NAT_ADVICE = (
     "two machines behind two NATs cannot connect without hubs, so put them and the ledger into WireGuard or Tailscale"
 )
