@@ -176,6 +176,7 @@ class Executor(AbstractExecutor):
         is_old_copy = is_copy(view.name, view.proof)
         compute = runner.compute
         result = results.fetch_result(compute, view)
+        false_duration = results.open_despite_durations(step, result)
         receipt = results.save_receipt(compute, step, view.job)
         for path in step.logs:  # a later run with another target no longer knows them as logs
             self._unchecked.put(path, step.rule)
@@ -186,8 +187,8 @@ class Executor(AbstractExecutor):
             if result.refuted_by:
                 raise errors.JobFailed(view.jury_line, fix="run Snakemake again")
             results.require_success(step, result, printed)
-            if step.rule not in self._settings.simulated_clock:
-                results.require_true_durations(compute, step, result)
+            if false_duration and step.rule not in self._settings.simulated_clock:
+                raise false_duration
             for path in step.outputs:
                 if is_unchecked:
                     self._unchecked.put(path, step.rule)

@@ -11,9 +11,7 @@ from typing import NamedTuple
 
 import quorate
 from quorate import errors
-from quorate.client.records.clock_and_seed_check import describe_false_duration
 from quorate.client.results.remarks import Remark, find_remarks
-from quorate.model.demands import SIMULATED_CLOCK
 from quorate.receipt.verify import to_json
 from snakemake_executor_plugin_quorate.commands import STEP_DIRECTORY
 from snakemake_executor_plugin_quorate.records import STATE_DIRECTORY
@@ -39,7 +37,7 @@ class Printed(NamedTuple):
 def fetch_result(compute: quorate.Quorate, view: quorate.JobView) -> quorate.Result:
     """Return the result of a settled job. Raises QuorateError, with this plugin's advice if the vote has split."""
     try:
-        return compute.wait(view.job).allow(SIMULATED_CLOCK)  # its logs are saved before `require_true_durations`
+        return compute.wait(view.job)
     except errors.JobRejected as error:
         if not view.has_split_vote:
             raise
@@ -179,14 +177,19 @@ def list_undeclared(step: Step, result: quorate.Result) -> list[str]:
     return [path for path in written if not (is_below(path, declared) or _is_log(step, path))]
 
 
-def require_true_durations(compute: quorate.Quorate, step: Step, result: quorate.Result) -> None:
-    """Raise BadScript if the command has measured a duration on the simulated clock."""
-    if error := describe_false_duration(compute.origin_of(result.job), result):
+def open_despite_durations(step: Step, result: quorate.Result) -> errors.BadScript | None:
+    """Make the result readable for its logs. Return the error if it has measured a duration on the simulated clock."""
+    try:
+        if result.ok:
+            result.files()
+    except errors.BadScript as error:
+        result.allow("simulated-clock")
         error.fix = (
             f"if only its log has the duration, pass --quorate-simulated-clock {step.rule}, which takes this result "
             f"without paying again; for the real clock, pass --quorate-local {step.rule}"
         )
-        raise error
+        return error
+    return None
 
 
 def require_success(step: Step, result: quorate.Result, printed: Printed) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import re
 from collections.abc import Iterator
@@ -17,7 +18,7 @@ from tests.support.programs.wheels import install, needing, wheel
 import quorate
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.local.local_run import run_here
-from quorate.errors import ContradictoryOptions, IdempotencyConflict, JobCancelled, MissingPackage
+from quorate.errors import CohortTooLarge, ContradictoryOptions, IdempotencyConflict, JobCancelled, MissingPackage
 from quorate.execute.native import host_requirements
 from quorate.model.units import HOUR_MS
 
@@ -206,7 +207,14 @@ def test_a_script_falls_back_by_name_if_too_few_offer_native(network, client, mo
             provider.setenv(host_requirements.VARIABLE, "off")
             network.kill(name)
             network.respawn(name)
-    until(lambda: not client.fit(builder(EITHER).build()).draft.origin.is_native, 60, 0.3)
+
+    def has_both_offers() -> bool:
+        notes: list[str] = []
+        with contextlib.suppress(CohortTooLarge):  # while they start, the two have no offer
+            client.fit(builder(EITHER, note=notes.append).build())
+        return any("only 2 of 4" in note for note in notes)
+
+    until(has_both_offers, 60, 0.3)
     done = typed(network, "run job.py")
     assert done.stdout == "wasi\n"
     assert "in WebAssembly, not natively: only 2 of 4 operators offer native; fix:" in done.stderr
