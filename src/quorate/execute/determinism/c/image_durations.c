@@ -200,10 +200,9 @@ static void watch_bash(enum reading_kind kind, void *caller) {
 /* Takes a reading of any program but Python. Returns whether it is left to watch_reading(). */
 bool watch_image_program(enum reading_kind kind, bool has_fraction, void *caller) {
     static enum { UNKNOWN, TOOL, BASH, DATE, TIMER, OWN } role;
-    if (role == UNKNOWN && runs_own_r_code) {
-        role = TOOL; /* the watcher decides which of its readings count */
-        load_r_watcher();
-    } else if (role == UNKNOWN) {
+    if (role == UNKNOWN) {
+        if (runs_own_r_code) /* R itself is a tool, so only its watcher records durations */
+            load_r_watcher();
         if (var_lookup && &global_variables && &executing)
             role = runs_installed_script(KERNEL(getpid, 0)) ? TOOL : BASH;
         else if (!strncmp(program_invocation_short_name, "perl", 4))
