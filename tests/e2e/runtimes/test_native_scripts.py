@@ -208,20 +208,20 @@ def test_a_script_falls_back_by_name_if_too_few_offer_native(network, client, mo
             network.kill(name)
             network.respawn(name)
 
-    def has_both_offers() -> bool:
+    def are_both_back() -> bool:
         notes: list[str] = []
         with contextlib.suppress(CohortTooLarge):  # while they start, the two have no offer
             client.fit(builder(EITHER, note=notes.append).build())
         return any("only 2 of 4" in note for note in notes)
 
-    until(has_both_offers, 60, 0.3)
+    until(are_both_back, 60, 0.3)
     done = typed(network, "run job.py")
     assert done.stdout == "wasi\n"
     assert "in WebAssembly, not natively: only 2 of 4 operators offer native; fix:" in done.stderr
     wheel("fast", {"fast.py": ""}, tag="py3-none-linux_x86_64")
     compiled = needing("fast @ file:wheels/fast-1.0-py3-none-linux_x86_64.whl") + "import fast"
     assert client.fit(builder(compiled).replication(2).build()).draft.origin.is_native
-    operator = next(one.operator for one in client.members() if network.ids[name].hex() == one.id)
+    operator = next(one.operator for one in client.members() if network.ids[network.providers[0]].hex() == one.id)
     with pytest.raises(
         MissingPackage, match=r"fast is compiled; the script needs the runtime native.*runtime add native"
     ):

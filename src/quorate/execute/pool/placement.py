@@ -25,6 +25,8 @@ class PoolSettings(NamedTuple):
     """The settings of a pool.
 
     - `slots` is the maximum number of workers (0 means `slots_default()`), and `warm` idle workers are kept.
+    - A new worker has `ready_s` to report that it is ready, since on a busy machine its imports take many seconds.
+      `start_s` is the time that a compiler or a service's process gets to start.
     - A worker without progress in `halted_polls` polls, which are `poll_s` apart, counts as halted.
     - A module above `framed_bytes_max` is compiled by `precompile`, and a smaller one by the worker.
     - `contract_engine` is one of `CONTRACT_ENGINES`. `engine` is the newest version that a large module may need.
@@ -37,7 +39,7 @@ class PoolSettings(NamedTuple):
     compile_s: float = 20.0
     framed_bytes_max: int = 256 * KIB
     start_s: float = 20.0
-    ready_s: float = 120.0  # a new worker runs no guest yet, and on a busy machine its imports take many seconds
+    ready_s: float = 120.0
     idle_s: float = 30.0
     poll_s: float = 1.0
     halted_polls: int = 10
