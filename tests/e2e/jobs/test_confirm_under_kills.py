@@ -193,7 +193,9 @@ def test_every_entrance_waits_for_the_sleepers_and_equals_its_plain_run(
     until(lambda: all(is_disputed(client.status(job)) for job in disputed), PATIENCE_S, 0.5)
     assert "resumed" in quorate(network.home, "status", batch.id).stderr
     sleepers = ", ".join(sorted(name_operators(SLEEPERS)))
-    assert f"waiting for operators to return ({sleepers};" in flat(quorate(network.home, "status", disputed[-1]).stdout)
+    waiting = f"waiting for operators to return ({sleepers};"
+    # A restarted node does not know who sleeps, so for some seconds the job may show that it has asked them.
+    until(lambda: waiting in flat(quorate(network.home, "status", disputed[-1]).stdout), 60, 0.5)
     until(lambda: sleepers in batch.read_progress().waits_for, 60, 0.5)
     assert not any(map(network.book().settlements_of, disputed))
     for call in (call for call in calls if call.job in disputed):
