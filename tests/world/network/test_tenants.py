@@ -272,3 +272,15 @@ def test_a_tenants_day_must_cover_all_that_a_check_can_grow_to() -> None:
             await ann.client.submit(draft)
 
     play(story, providers=8)
+
+
+@pytest.mark.slow
+def test_a_tenants_day_need_not_cover_the_second_machine_of_an_operator() -> None:
+    async def story(world: World) -> None:
+        ann, owner = await person(world, "ann", "research"), world.customers[0].access
+        draft = world.draft(b"abc", "confirm")
+        quote = await ann.client.quote(draft)
+        await owner.set_tenant("research", spend_day_micro=quote.escrow_micro * 3 // 2)  # of three runs
+        assert (await ann.client.wait_settled(await ann.client.submit(draft))).has_result
+
+    play(story, providers=8, shared=2)

@@ -126,8 +126,9 @@ class TenantUsage:
             return job.core.budget_micro
         terms = found.agreement
         most_micro: int = spend_at_most(terms)
-        if uses_check(terms.proof):  # its escrow can grow
-            most_micro = min(job.core.budget_micro, len(found.roster.entries) * place_micro(terms))
+        if uses_check(terms.proof):  # its escrow can grow, to one run for each operator
+            operators = {entry.operator for entry in found.roster.entries if entry.can_be_asked}
+            most_micro = min(job.core.budget_micro, len(operators) * place_micro(terms))
         return most_micro + self._fees_micro(job, terms)
 
     def _fees_micro(self, job: Job, terms: Agreement) -> int:
