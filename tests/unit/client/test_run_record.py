@@ -205,6 +205,8 @@ def test_what_a_result_has_saved_is_no_unsent_input_of_its_job(out):
         (f"{RATES}: cannot open display", False),
         (f"cannot read /{RATES}", False),
         ("could not load data, using defaults", False),
+        (f"could not find a GPU, writing to {RATES} instead", False),
+        (f"could not find font Arial; see {RATES}", False),
     ],
 )
 def test_a_container_that_went_on_without_a_file_that_is_here_fails(log, is_lack):

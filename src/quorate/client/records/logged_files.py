@@ -20,7 +20,7 @@ _CANNOT = r"(?:can ?not|can't|could ?n[o']t|unable to|fail(?:ed)? to) (?:find|op
 _ABSENT = r"(?:does ?n[o']t exist|not found)"
 _COMPLAINT = re.compile(f"No such file|{_CANNOT}|{_ABSENT}".encode(), re.IGNORECASE)
 _NAME = r"""(?<![^\s'"`:(\[])([^\s'"`:()\[\]*?]{1,300}\.\w{1,10})(?![\w/])"""
-_OWN_WORDS = re.compile(rf"""(?:{_CANNOT}|{_ABSENT}:).{{0,60}}?{_NAME}|{_NAME}['"]?:? (?:file )?{_ABSENT}""", re.I)
+_OWN_WORDS = re.compile(rf"""(?:{_CANNOT}|{_ABSENT}:)[^,;]{{0,60}}?{_NAME}|{_NAME}['"]?:? (?:file )?{_ABSENT}""", re.I)
 """Matches the name in a tool's own wording. It must have an extension, or any word of the message could be taken."""
 
 
