@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator
 
 import pytest
+from msgspec.structs import replace
 from tests.world.check.test_checked_jobs import draft_of, play_told, put_to_sleep, settle, state_of
 from tests.world.simulation.world import World, play
 
@@ -57,6 +58,25 @@ def test_a_quote_and_a_waiting_job_name_the_sleepers(
         for name in sleepers:
             await world.computers[name].start()
         assert (await following).has_result
+
+    play(story, providers=4)
+
+
+def test_a_pipe_gets_one_note_for_each_kind_of_wait(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def story(world: World) -> None:
+        client, job = world.customers[0], await world.submit(draft_of(world))
+        view = replace(await client.status(job), elapsed_ms=60_000)
+
+        async def watch(job: str) -> AsyncIterator[JobView]:
+            for changes in 2 * ({"is_held": True}, {"awaited": ("operator-3",)}):
+                yield replace(view, **changes)
+
+        monkeypatch.setattr(client, "watch", watch)
+        await follow(client, job, LineDisplay(lambda line: None))
+        printed = " ".join("".join(capsys.readouterr()).split())
+        assert (printed.count("waiting for an earlier job"), printed.count("waiting for operators")) == (1, 1)
 
     play(story, providers=4)
 

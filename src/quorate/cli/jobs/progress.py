@@ -91,16 +91,16 @@ async def _show_work(client: Client, job: str, shown: ProgressDisplay, log: Live
 
 async def _show_changes(client: Client, job: str, shown: ProgressDisplay, settled: bool) -> JobView | None:
     view = None
-    has_advised = False
+    advised: set[str] = set()
     views = client.watch(job)
     try:
         async for view in views:
             shown.show(view)
             # A pipe shows no state, and the wait can take days.
             is_brief = view.is_held and view.elapsed_ms < BRIEF_HOLD_MS
-            if not (has_advised or is_brief) and (advice := advise_on_wait(view)):
+            if not is_brief and (advice := advise_on_wait(view)) and advice not in advised:
                 shown.note(f"{view.wait_line}; {advice}")
-                has_advised = True
+                advised.add(advice)
             if view.settled or (view.ended and not settled):
                 break
     finally:
