@@ -10,6 +10,8 @@ from msgspec.structs import replace
 from tests.world.check.test_checked_jobs import draft_of, list_paid, put_to_sleep, settle, state_of
 from tests.world.simulation.world import play
 
+from quorate.jobs.requester import checks
+from quorate.jobs.requester.state import Reviewed
 from quorate.verify.check import user_checks
 from quorate.verify.check.asking import avoid_crowded
 from quorate.verify.check.counting import Check, Claim
@@ -55,6 +57,26 @@ def test_a_batch_waits_for_sleepers_while_its_other_confirmers_run():
 
 
 @pytest.mark.slow
+def test_a_job_that_waits_for_sleepers_makes_no_other_kind_of_job_patient():
+    async def story(world):
+        await put_to_sleep(world, world.town.providers[:3])
+        operators = tuple(f"operator-{number}" for number in range(4))
+        stuck = await world.submit(draft_of(world, demands=replace(draft_of(world).demands, operators=operators)))
+        await asyncio.sleep(30)
+        assert state_of(world, stuck).check.awaited
+        runs = []
+        for _ in range(4):
+            [job] = await submit_jobs(world, 1, 30)
+            await asyncio.sleep(45)
+            runs.append(len(state_of(world, job).current.slots))
+            await world.customers[0].cancel(job)
+        assert 3 <= min(runs) < max(runs)
+        await world.customers[0].cancel(stuck)
+
+    play(story, providers=12)
+
+
+@pytest.mark.slow
 def test_patience_ends_before_a_short_wait_does():
     async def story(world):
         await put_to_sleep(world, world.town.providers[:3])
@@ -84,3 +106,24 @@ def test_held_results_do_not_scan_the_open_checks_while_nothing_changes():
             assert len(list_paid(state)) == 3
 
     play(story, providers=12)
+
+
+@pytest.mark.slow
+def test_a_job_lacks_no_credits_once_its_escrow_covers_its_runs():
+    async def story(world):
+        [job] = await submit_jobs(world, 1, 30)
+        await asyncio.sleep(10)
+        state = checks.with_check(state_of(world, job), lacks_credits=True)
+        nothing_new = Reviewed(
+            distrusted=frozenset(),
+            heard={slot.member: state.check.reviewed_ms for slot in state.current.slots},
+            is_absent=lambda provider: False,
+            loads={},
+            running={},
+            count_slots=lambda provider: 1,
+            has_other_work=False,
+        )
+        reviewed, _ = checks.TABLE["round", Reviewed](state, nothing_new, state.check.reviewed_ms)
+        assert not reviewed.check.lacks_credits
+
+    play(story, providers=4)

@@ -48,7 +48,7 @@ def play_told(story, lies, **parts):
 def draft_of(world, given=b"abc", proof="confirm", *, wait_ms=SLOT_WAIT_MS - 40_000, allow=(), **changes):
     draft = world.draft(given, proof, private=True)
     timeouts, demands = replace(draft.timeouts, wait_ms=wait_ms), replace(draft.demands, allow=allow)
-    return dataclasses.replace(draft, timeouts=timeouts, demands=demands, **changes)
+    return dataclasses.replace(draft, **{"timeouts": timeouts, "demands": demands, **changes})
 
 
 def state_of(world, job):

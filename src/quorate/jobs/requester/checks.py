@@ -223,7 +223,9 @@ def _ask(state: JobState, event: Reviewed, now: Millis) -> JobStep:
     awaited = tuple(sorted(outlook.remaining - present)) if is_stuck else ()
     state = with_check(state, awaited=awaited, is_held=bool(check and judge(check)))
     chosen = check_pace.choose_members(state, check, outlook, event, now)
-    return _assign_within_budget(state, chosen, outlook, now) if chosen else (state, ())
+    if not chosen:
+        return with_check(state, lacks_credits=False), ()
+    return _assign_within_budget(state, chosen, outlook, now)
 
 
 def _awaits_draw(check: Check) -> bool:
@@ -255,6 +257,7 @@ def _assign_within_budget(state: JobState, chosen: list[NodeId], outlook: check_
     if (wanted := min(needs[-1], check_budget.count_budget_places(state))) > held:
         state, posts = _post(state, ExtendEscrow(state.terms.network, state.agreement_id, wanted, now), now)
         return state, (*effects, *posts)
+    state = with_check(state, lacks_credits=False)
     if covered:
         return state, effects
     if not pending:

@@ -513,8 +513,8 @@ class Decided(msgspec.Struct, frozen=True):
 class Reviewed(msgspec.Struct, frozen=True, kw_only=True):
     """What the node knows beyond one undecided check.
 
-    `loads` counts its unfinished assignments at each provider, and `running` those that have started. If the user
-    `has_other_work` that is running or must wait for sleepers, a wait of this job probably delays nothing.
+    `loads` counts its unfinished assignments at each provider, and `running` those that have started. If the job's
+    batch `has_other_work` that is running or must wait for sleepers, a wait of this job probably delays nothing.
     """
 
     distrusted: frozenset[str]

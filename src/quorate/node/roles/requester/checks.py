@@ -13,6 +13,7 @@ import msgspec
 
 from quorate.jobs.requester.check_state import list_pending, read_check
 from quorate.jobs.requester.state import Decided, JobEvent, JobState, Reviewed
+from quorate.model.demands import Demands
 from quorate.model.effects import Effect
 from quorate.model.units import NodeId
 from quorate.node.loop.loop_turn import Turn
@@ -27,7 +28,10 @@ from quorate.verify.check.user_checks import UserChecks
 
 ROWS = "distrust"
 BATCH_RUNS_MIN = 3
-"""A user's batch counts as under way while so many runs of its other checks have started. One check has fewer."""
+"""A job's batch counts as under way while so many runs of its other checks have started."""
+
+_Batch = tuple[NodeId, bytes, Demands]
+"""A node is not told which jobs form a batch. It takes those that share their user, program and demands."""
 
 
 class _Distrust(msgspec.Struct, frozen=True):
@@ -40,7 +44,7 @@ class _Work(msgspec.Struct, frozen=True):
     """The providers that owe one check a claim, and those of them that have started. A check that `is_stuck` cannot
     end until sleepers return."""
 
-    user: NodeId
+    batch: _Batch
     is_stuck: bool
     pending: tuple[NodeId, ...]
     running: tuple[NodeId, ...]
@@ -56,7 +60,7 @@ class Checks:
         self._work: dict[bytes, _Work] = {}
         self._loads = Counter[NodeId]()
         self._running = Counter[NodeId]()
-        self._busy = Counter[NodeId]()
+        self._busy = Counter[_Batch]()
         self._scanned: dict[NodeId, bool] = {}
         """The users whose held results are known to be still held, so that a review need not scan all open checks."""
 
@@ -88,7 +92,7 @@ class Checks:
             loads=self._loads,
             running=self._running,
             count_slots=self._count_slots,
-            has_other_work=self._busy[user] - _count_busy(self._work.get(job)) >= BATCH_RUNS_MIN,
+            has_other_work=self._busy[_find_batch(state)] - _count_busy(self._work.get(job)) >= BATCH_RUNS_MIN,
         )
         self._jobs.step(job, event, turn)
 
@@ -127,7 +131,7 @@ class Checks:
             if work is not None:
                 _add(self._loads, work.pending, sign)
                 _add(self._running, work.running, sign)
-                _add(self._busy, (work.user,), sign * _count_busy(work))
+                _add(self._busy, (work.batch,), sign * _count_busy(work))
         if after is not None:
             self._work[job] = after
 
@@ -169,12 +173,17 @@ def _find_lead_ms(state: JobState) -> int:
     return min(slot.opened_ms for slot in state.current.slots if slot.opening)
 
 
+def _find_batch(state: JobState) -> _Batch:
+    core = state.value.core
+    return core.requester, core.program.digest, core.demands
+
+
 def _describe_work(state: JobState) -> _Work | None:
     if not state.check or state.stage not in ("escrow", "wraps", "round"):
         return None
     pending = list_pending(state) if state.rounds else []
     return _Work(
-        user=state.value.core.requester,
+        batch=_find_batch(state),
         is_stuck=bool(state.check.awaited),
         pending=tuple(slot.member for slot in pending),
         running=tuple(slot.member for slot in pending if slot.started_ms and not slot.away_ms),
@@ -186,7 +195,7 @@ def _count_busy(work: _Work | None) -> int:
     return len(work.running) + BATCH_RUNS_MIN * work.is_stuck if work else 0
 
 
-def _add(counts: Counter[NodeId], keys: Iterable[NodeId], amount: int) -> None:
+def _add[Key](counts: Counter[Key], keys: Iterable[Key], amount: int) -> None:
     for key in keys:
         counts[key] += amount
         if not counts[key]:
