@@ -41,7 +41,7 @@ from quorate.jobs.requester.statements import (
     list_own_statements,
 )
 from quorate.jobs.requester.timeouts import (
-    JOINT_PATIENCE_MS,
+    LAST_RESULT_MS,
     STOP_SILENCE_MS,
     describe_awaited,
     name_running_timeout,
@@ -402,7 +402,7 @@ def fail_with_status(state: JobState, status: str, now: Millis) -> JobStep:
 def complete_if_delivered(state: JobState, now: Millis) -> JobStep:
     """Complete a job whose providers agree, once this node has stored enough of their results.
 
-    A job on secret shares also waits for missing shares: up to `JOINT_PATIENCE_MS`, or longer while one is arriving.
+    A job on secret shares also waits for missing shares: up to `LAST_RESULT_MS`, or longer while one is arriving.
     So does a check for all agreeing copies. This node cannot read them, and the first may be sealed wrongly on purpose.
     """
     tally = state.current.tally
@@ -416,7 +416,7 @@ def complete_if_delivered(state: JobState, now: Millis) -> JobStep:
         return _accept_delivery(state, arrived[:1], now)
     wanted = {*tally.agreed, *tally.silent, *tally.failed} if terms.is_joint else set(tally.agreed)
     is_coming = any(not arrival.stored and (terms.is_joint or arrival.member in wanted) for arrival in state.arrivals)
-    until = phase_deadline(state) if is_coming else min(phase_deadline(state), state.stage_ms + JOINT_PATIENCE_MS)
+    until = phase_deadline(state) if is_coming else min(phase_deadline(state), state.stage_ms + LAST_RESULT_MS)
     if wanted - {arrival.member for arrival in state.arrivals if arrival.stored} and now < until:
         return state, ()
     return _accept_delivery(state, arrived if terms.is_joint else arrived[:1], now)

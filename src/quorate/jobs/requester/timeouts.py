@@ -40,9 +40,9 @@ PATIENCE_MS = 3_000
 """The minimum time that a round waits for its last members, once enough of the others have committed."""
 OPEN_GRACE_MS = 1_000
 """How long the node waits for the remaining reveals after the outcome is decided, so that their members are paid."""
-JOINT_PATIENCE_MS = 10_000
-"""How long a job on secret shares waits for the last member's result. The client needs it if one of the others has
-delivered a false share, which only the client can detect."""
+LAST_RESULT_MS = 10_000
+"""How long a check or a job on secret shares waits for the last member's result. The client needs it if one of the
+others has delivered a false share or an unreadable copy, which only the client can detect."""
 OPEN_MS = 10_000
 """How long a committed member may take to reveal its claim, from the moment at which the RoundClose is sent."""
 STOP_MS = 10_000
