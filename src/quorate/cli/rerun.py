@@ -190,7 +190,7 @@ def _run_on_network(run: RecipeRun, outcome: RunOutcome, budget: int | None, out
             raise error
         if not output.json:
             render.note_field("done", end_line(view, ()))
-        (result,) = (await client.result(job)).elements()
+        (result,) = (await client.result(job)).read_runs()
         original = await client.team.open_job(job, require_bundle_terms)
         receipt_file = encode_receipt_file(encode(await client.receipt(job)), original, result)
         return RerunEnd(result, b"" if result.ok else await client.logs(job), job, receipt_file)

@@ -826,7 +826,7 @@ class Client(ProductNamespaces):
                     result.check_line = view.vote_line
                 return result
             whole = make_result(found, output, keys, self.api)
-            is_unfinished = output.status == RunStatus.OUT_OF_FUEL and is_stopped(whole.elements()[0])
+            is_unfinished = output.status == RunStatus.OUT_OF_FUEL and is_stopped(whole.read_runs()[0])
             if output.vote_on or is_unfinished:
                 whole.unchecked = await read_unchecked(found, keys, fetch, output.vote_on, is_unfinished=is_unfinished)
             return whole

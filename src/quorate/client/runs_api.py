@@ -306,7 +306,7 @@ async def _require_result(client: Client, request: Request) -> Result:
     result = await client.wait(view.job, final=False)
     if not result.ok:
         raise _failure(client, view, result, await client.logs(view.job))
-    if lack := _find_lack(RunRecord(client.origin_of(view.job), result.elements()), request):
+    if lack := _find_lack(RunRecord(client.origin_of(view.job), result.read_runs()), request):
         raise lack
     return result.allow(SIMULATED_CLOCK)
 
@@ -339,7 +339,7 @@ async def _describe_run(client: Client, request: Request, view: JobView) -> Resp
 async def _with_result(client: Client, shown: RunResult, view: JobView, request: Request) -> RunResult:
     result = (await client.result(view.job)).allow(SIMULATED_CLOCK)  # `_find_lack` decides that
     log = await client.logs(view.job)
-    record = RunRecord(client.origin_of(view.job), result.elements())
+    record = RunRecord(client.origin_of(view.job), result.read_runs())
     warnings = record.notes()
     if not result.ok and (lacked := record.lacked()):  # this may be why it failed
         warnings.insert(0, f"the script looked for {some(lacked)}, which the job did not have")

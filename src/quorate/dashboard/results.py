@@ -37,6 +37,7 @@ from quorate.errors import (
 from quorate.files.file_formatting import some
 from quorate.model.claim import Vote
 from quorate.model.contracts.contract_call import CALL_OUTCOME, CallOutcome
+from quorate.model.demands import SIMULATED_CLOCK
 from quorate.model.responses.views import JobView
 from quorate.model.serialization.codec import decode
 from quorate.privacy.tiers import tier_in_view
@@ -129,10 +130,10 @@ async def checked(client: Client, job: str, vote: Vote | None = None) -> Receipt
 
 
 async def find_lack(client: Client, job: JobView, result: Result) -> UserError | None:
-    """Return the error for a script that has succeeded without something that it looked for."""
+    """Return the error for a script that has succeeded without true time or something that it looked for."""
     if tier_in_view(job.privacy).is_joint:
         return None
-    record = await asyncio.to_thread(RunRecord, client.origin_of(job.job), result.elements())
+    record = await asyncio.to_thread(RunRecord, client.origin_of(job.job), result.read_runs())
     options = await asyncio.to_thread(record.name_acceptance)
     accept = f"save this result with quorate result {job.job[:12]} {options.for_command_line()}"
     fix = "submit it again with what it lacked or with the option to run without missing files"
@@ -140,7 +141,7 @@ async def find_lack(client: Client, job: JobView, result: Result) -> UserError |
 
 
 async def _open_result(client: Client, job: JobView, found: OpenedJob) -> None:
-    result = await client.result(job.job)
+    result = (await client.result(job.job)).allow(SIMULATED_CLOCK)  # `find_lack` decides that
     found.output = excerpt(await asyncio.to_thread(output_of, job, result))
     if unchecked := result.unchecked:
         found.is_partly_unchecked = True
@@ -152,15 +153,15 @@ async def _open_result(client: Client, job: JobView, found: OpenedJob) -> None:
         files = files_of(result)
         found.files = {path: measure_content(files[path]) for path in islice(files, FILES_MAX)}
         found.files_left_out = len(files) - len(found.files)
-        record = RunRecord(client.origin_of(job.job), result.elements())
+        record = RunRecord(client.origin_of(job.job), result.read_runs())
         found.lacked = await asyncio.to_thread(record.lacked)
         found.notes = record.notes()
         found.figures = figures_of({path: data for path in found.files if isinstance(data := files[path], bytes)})
         logs = await client.element_logs(job.job)
         found.log = end_of(b"".join(logs))
-        failed = (log for run, log in zip(result.elements(), logs, strict=False) if not run.ok)
+        failed = (log for run, log in zip(result.read_runs(), logs, strict=False) if not run.ok)
         found.error = error_in(end_of(next(failed, b"")).text)
-    if found.lacked and (lack := await find_lack(client, job, result)):
+    if lack := await find_lack(client, job, result):
         found.output, found.figures, found.result_fault = None, {}, str(lack)
 
 
@@ -192,13 +193,13 @@ def output_of(job: JobView, result: Result) -> bytes:
     if result.unchecked:
         return result.unchecked.output
     if job.elements > 1:
-        return b"".join(run.written.removesuffix(b"\n") + b"\n" for run in result.elements())
+        return b"".join(run.written.removesuffix(b"\n") + b"\n" for run in result.read_runs())
     return _runs(result)[0].written if isinstance(result, ModelResult) else result.decrypt()
 
 
 def _runs(result: Result) -> tuple[Element, ...]:
     """Return the result's runs. A model's outputs are converted to lines of text, and to one file each."""
-    runs = result.elements()
+    runs = result.read_runs()
     return (shown_outputs(runs[0], result.labels, save_all=True).element,) if isinstance(result, ModelResult) else runs
 
 

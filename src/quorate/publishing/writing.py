@@ -256,7 +256,7 @@ async def read_voted_run(client: Client, job: str, draft: LargeFolderDraft) -> V
         message = f"a bundle records one whole run, but this job is segment {original.core.segment} of a chain"
         raise InvalidField(message, field="job", fix="save the chain's receipt with quorate receipt ID")
     found = await client.result(view.job)
-    (result,) = found.elements()
+    (result,) = found.read_runs()
     if found.earlier or not result.ok:
         what = "has continued a stopped job" if found.earlier else "has failed"
         raise InvalidField(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import shutil
 import subprocess
 import sys
@@ -13,6 +14,7 @@ import msgspec
 import pytest
 from tests.support.bytecode.contract_replay import need
 from tests.support.commands import is_refused, quorate
+from tests.support.networks.dashboards import dashboard
 from tests.support.networks.network import Network, running
 from tests.support.programs.images import entry, layer, link, require_containers
 
@@ -139,6 +141,9 @@ def list_durations(done: Execution) -> list[str]:
         ("system-python sent", TIMED_PYTHON),
         ("python -m timeit pass", ""),
         ("perl sent", TIMED_PERL),
+        ("busybox mkdir -p lib/python; busybox mv sent lib/python; python lib/python/sent", TIMED_PYTHON),
+        ("bash -euo pipefail sent /usr/bin/tool.sh", TIMED_SHELL),
+        ("bash -c 'time : /usr/lib/python3' /usr/bin/tool.sh", ""),
     ],
 )
 def test_a_measurement_is_recorded(run: Run, command: str, sent: str) -> None:
@@ -161,6 +166,7 @@ def test_a_program_counts_only_if_it_was_sent(run: Run) -> None:
         ("echo $EPOCHREALTIME $RANDOM $(echo $RANDOM); printf '%(%T)T'", ""),
         ("timeout 5 sleep 0.1; read -t 0.1 < <(sleep 0.3) || :", ""),
         ("bash /usr/bin/tool.sh; python /usr/bin/tool.py; perl /usr/bin/tool.pl", ""),
+        ("bash -euo pipefail /usr/bin/tool.sh; perl -I/usr/local/lib /usr/bin/tool.pl", ""),
         ("perl sent", "print time, rand, scalar localtime for 1 .. 9"),
         ("python sent; system-python sent", "import time\nfor _ in range(9): print(time.time(), flush=True)\n"),
         ("system-python sent", "import _tracemalloc\n_tracemalloc.start()\nprint(list(map(str, range(99))))\n"),
@@ -243,9 +249,21 @@ def test_python_withholds_the_result_until_the_clock_is_accepted(net: Network, i
         return Job.container(image, ["bash", "-c", "time echo 7"])
 
     result = client.run(build().build())
-    for read in (result.decrypt, result.files, lambda: result.save(tmp_path)):
+    for read in (result.decrypt, result.files, result.elements, lambda: result.save(tmp_path)):
         with pytest.raises(BadScript, match=r'measured a duration.*\.proof\("trust"\).*\.allow\("simulated-clock"\)'):
             read()
     assert result.allow("simulated-clock").decrypt() == b"7\n"
     assert client.run(build().allow("simulated-clock").build()).decrypt() == b"7\n"
     assert client.run(build().proof("trust").build()).decrypt() == b"7\n"
+
+
+def test_the_dashboard_withholds_the_output_and_offers_a_fix_that_works(net: Network, image: Path) -> None:
+    client = net.client()
+    job = client.run(Job.container(image, ["bash", "-c", "time echo sum $((6 * 7))"]).build()).job
+    client.wait_settled(job)
+    with dashboard(net.home) as board:
+        page = board.read(f"/jobs/{job}")
+    assert "sum 42" not in page
+    fix = re.search(r"quorate (result \w+ --allow simulated-clock)", page)
+    assert fix, page
+    assert quorate(net.home, *fix[1].split()).stdout == "sum 42\n"

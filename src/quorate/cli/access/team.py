@@ -235,11 +235,11 @@ async def _wait_and_report(client: Client, original: str, job: str, output: Outp
         error.fix = f"see quorate logs {short(job)}" if log else ""
         raise error
     origin = client.origin_of(job)
-    record = RunRecord(origin, result.elements())
+    record = RunRecord(origin, result.read_runs())
     accept = f"quorate result {short(job)} {record.name_acceptance().for_command_line()}"
     if lack := record.lack_error("copy it again with --file for each file", f"accept the result: {accept}"):
         raise lack
-    lacked = RunRecord(origin and structs.replace(origin, skips_missing=False), result.elements()).lacked()
+    lacked = RunRecord(origin and structs.replace(origin, skips_missing=False), result.read_runs()).lacked()
     if not output.json:
         render.note_field("cost", money(result.paid_micro))
         render.note_field("next", f"quorate result {short(job)}")

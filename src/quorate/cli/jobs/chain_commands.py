@@ -164,7 +164,7 @@ class ChainCommand:
         with connect() as compute:
             if not (run.job and compute.status(run.job).has_result):
                 return ()
-            (element,) = compute.result(run.job).elements()
+            (element,) = compute.result(run.job).read_runs()
             record, seen = rules.read_record(chain, compute.origin_of(run.job), element, self._exit_code)
             where.review(record, [seen])
             log = compute.logs(run.job)

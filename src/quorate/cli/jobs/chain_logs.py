@@ -66,7 +66,7 @@ def _read_new_segments(batch: Batch, shown: Counter[str], *, with_failed: bool) 
 def _fetch_failed_segment(job: str) -> list[tuple[bytes, bytes]]:
     """Return the output and the log of a segment that the chain has not stored, or nothing if the node has none."""
     with contextlib.suppress(errors.QuorateError), connect() as compute:
-        (element,) = compute.result(job).elements()
+        (element,) = compute.result(job).read_runs()
         return [(element.unchecked.output if element.unchecked else element.written, compute.logs(job))]
     return []
 

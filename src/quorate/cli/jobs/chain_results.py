@@ -93,7 +93,7 @@ def load_state(chain: Chain) -> tuple[JoinedRun, SegmentRow]:
     if has_large or (output.vote_on and latest.is_last):
         try:
             with connect() as compute:
-                (element,) = compute.result(latest.job).elements()
+                (element,) = compute.result(latest.job).read_runs()
         except (errors.UnknownJob, errors.ResultGone):
             if has_large:
                 raise _explain_expiry(chain, latest) from None

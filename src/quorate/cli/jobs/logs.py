@@ -146,7 +146,7 @@ async def _print_agreed(client: Client, view: JobView, log: LiveLog, output: Out
     from quorate.cli.jobs.result_output import stdout_of
     from quorate.client.formatting.run_endings import find_run_error
 
-    parts = (await client.result(view.job)).elements()
+    parts = (await client.result(view.job)).read_runs()
     agreed: dict[StreamName, bytes] = {"stdout": stdout_of(parts), "stderr": await client.logs(view.job)}
     if unchecked := parts[0].unchecked:
         agreed["stdout"] = unchecked.output

@@ -183,7 +183,7 @@ async def write_result(
         raise with_price(stopped(view.job), view)
     if found.earlier:
         view = replace(view, paid_micro=found.paid_micro)
-    parts = found.elements()
+    parts = found.read_runs()
     record = RunRecord(origin := client.origin_of(view.job), parts)
     where.review(record, parts)
     logs = await _fetch_logs(client, view, found)

@@ -229,7 +229,7 @@ class ChainWork(RunWork):
         return errors.UnaffordableJob(message, field="budget", fix=fix)
 
     def read(self, compute: Quorate, started: StartedRuns, result: Result) -> OpenedRuns:
-        return OpenedRuns(result, result.elements(), compute.element_logs(started.job))
+        return OpenedRuns(result, result.read_runs(), compute.element_logs(started.job))
 
     def accept(self, compute: Quorate, started: StartedRuns, runs: OpenedRuns, *, has_budget: bool) -> list[Part]:
         """Store a segment, and return its run if that needs another. A job that is collected twice is stored once."""

@@ -69,7 +69,7 @@ async def audit_node(client: Client, store: CredentialStore, work: Builder, node
     except (JobError, CohortTooLarge) as error:
         return NodeAudit(node, member.name, job, "no answer", error.message, ())
     member = members.get(node := did_of(result.outcome.delivered[0].member), member)
-    if not (difference := difference_of(draft.program, result.elements(), known)):
+    if not (difference := difference_of(draft.program, result.read_runs(), known)):
         return NodeAudit(node, member.name, job, "right", "", ())
     suspended = tuple(one.id for one in store.issued() if one.subject == node and not one.fault)
     for credential in suspended:

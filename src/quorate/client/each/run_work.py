@@ -173,7 +173,7 @@ class RunWork:
 
     def read(self, compute: Quorate, started: StartedRuns, result: Result) -> OpenedRuns:
         """Open a job's result. Raises a UserError if a script has lacked something."""
-        runs = OpenedRuns(result, result.elements(), compute.element_logs(started.job))
+        runs = OpenedRuns(result, result.read_runs(), compute.element_logs(started.job))
         if started.draft.origin and (started.draft.origin.script or started.draft.origin.is_container):
             record = RunRecord(compute.origin_of(started.job), runs.elements, is_one_of_many=True)
             # An earlier command may have started the job, before the user followed the advice to add --allow.

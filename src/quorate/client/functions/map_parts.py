@@ -296,7 +296,7 @@ class MapParts(PartWindow[StartedCalls, CallRuns]):
     # Ending -----------------------------------------------------------------------------------------------------------
 
     def _read(self, compute: Quorate, started: StartedCalls, result: Result) -> CallRuns:
-        return _read_runs(started, result.elements(), compute.element_logs(started.job))
+        return _read_runs(started, result.read_runs(), compute.element_logs(started.job))
 
     def _accept(self, compute: Quorate, started: StartedCalls, runs: CallRuns) -> list[Part]:
         self._report(compute, started)

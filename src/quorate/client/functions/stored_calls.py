@@ -169,7 +169,7 @@ class JobReader:
     def step(self, timeout_s: float | None, began_s: float) -> None:
         """Wait for the job. Raise its error if it has no result, and WorldError at the timeout."""
         with connect(self.options.home) as compute:
-            (element,) = compute.wait(self._job, timeout_s, final=False).elements()
+            (element,) = compute.wait(self._job, timeout_s, final=False).read_runs()
             if ENDS in element.files:
                 raise _refuse_part(self._job)
             origin = compute.origin_of(self._job)

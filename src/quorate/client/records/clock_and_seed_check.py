@@ -61,7 +61,7 @@ def describe_false_duration(origin: Origin | None, result: Result) -> BadScript 
     """Return the error for a caller in Python who reads the result of a container that has measured a duration."""
     if not (origin and origin.is_container and result.opens and result.ok):
         return None
-    parts = result.elements()
+    parts = result.read_runs()
     recorded = {"durations": list_recorded_texts(parts[0].record, "durations")}
     if error := describe_false_time(recorded, origin, parts, ""):
         error.fix = (

@@ -151,7 +151,7 @@ class Result:
     def ok(self) -> bool:
         """Whether the program succeeded; for an array, whether all runs did."""
         whole = self.status == "success"
-        return whole and not (isinstance(self._opened, ArrayOutcome) and not all(part.ok for part in self.elements()))
+        return whole and not (isinstance(self._opened, ArrayOutcome) and not all(part.ok for part in self.read_runs()))
 
     @property
     def exit_code(self) -> int:
@@ -240,7 +240,7 @@ class Result:
             message = f"{unknown[0][:40]!r} is nothing that saving can allow"
             raise errors.InvalidField(message, field="allow", fix=f"pass allow=[{LOST_FILES!r}], or omit it")
         self._output()  # refuses an array
-        (element,) = self.elements()
+        (element,) = self.read_runs()
         entries = list_entries(element)
         saved = save_files(entries, Path(folder))
         if LOST_FILES not in allow and (lost := list_lost(element)):
@@ -252,6 +252,12 @@ class Result:
 
     def elements(self) -> tuple[Element, ...]:
         """Return the status, the output and the files of each run of an array, in the order of the inputs."""
+        if self._false_duration:
+            raise self._false_duration
+        return self.read_runs()
+
+    def read_runs(self) -> tuple[Element, ...]:
+        """Return the `elements` to a caller that checks their durations itself. For internal use."""
         elements = elements_of(self._any_output(), self._large_source, self.unchecked)
         return tuple(replace(element, cpu_ms=self.outcome.cpu_ms) for element in elements)
 

@@ -131,7 +131,7 @@ def resumed(draft: Draft, stopped: Result) -> Draft:
 def continued(draft: Draft, leg: Result) -> Draft:
     """Return the draft of the next leg: an array's unfinished elements, or else the same run with its saved files."""
     has_files = draft.input_media == RUN_INPUT
-    parts = leg.elements()
+    parts = leg.read_runs()
     if len(parts) != draft.elements:
         message = f"job {leg.job[:12]} had {len(parts)} inputs, and this one has {draft.elements}"
         raise InvalidField(message, field="resume", fix="pass the same program and input as before")

@@ -42,7 +42,7 @@ class RunCounter:
         if not result.opens or result.status != "success":
             return None
         try:
-            elements = result.elements()
+            elements = result.read_runs()
         except QuorateError:  # Whoever reads the result gets this error.
             return None
         if len(elements) == 1 and ENDS not in elements[0].files:

@@ -132,7 +132,7 @@ class SpotChecks:
         if job.core.requester != self._identity.node_id or not is_drawn(self._identity, job_id, job.core.proof.one_in):
             return result, ()
         try:
-            given = result.elements()
+            given = result.read_runs()
             draft = await self._draft_of(job_id, job)
             if draft.program.function:
                 found = await self._compare_function(draft, view, given, await self._find_offer(draft.program, result))
@@ -264,7 +264,7 @@ class SpotChecks:
             raise JobFailed(
                 f"the result cannot be spot-checked, because {operator} has another build of {draft.program.function}"
             )
-        return operator, result.elements()
+        return operator, result.read_runs()
 
     async def _draft_of(self, job_id: JobId, job: Job) -> Draft:
         """Rebuild the draft of a job, so that it repeats the same work with the same guest clock."""

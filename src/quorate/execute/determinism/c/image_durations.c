@@ -123,7 +123,7 @@ static bool is_of_image(const char *path) {
 }
 
 bool is_installed(const char *path) {
-    if (strstr(path, "/lib/python") || strstr(path, "-packages/"))
+    if (strstr(path, "/lib/python3") || strstr(path, "/site-packages/") || strstr(path, "/dist-packages/"))
         return true;
     bool is_in_folder = starts_with_any(path, SOFTWARE_FOLDERS) && strncmp(path, "/usr/src/", strlen("/usr/src/"));
     return (is_in_folder || strstr(path, "/bin/")) && is_of_image(path);
@@ -138,9 +138,9 @@ __attribute__((noinline)) static bool runs_installed_script(long process) {
     KERNEL(close, file);
     const char *word = words + strlen(words) + 1;
     for (; *word == '-'; word += strlen(word) + 1)
-        if (word[1] != '-' && strchr(word, 'c'))
-            return false;
-    return is_installed(word);
+        if (word[1] >= 'a' && word[strlen(word) - 1] == 'o' && word[strlen(word) + 1])
+            word += strlen(word) + 1; /* the value of bash's -o, as in -euo pipefail */
+    return is_of_image(word) && is_installed(word); /* after -c or -e, the word is code */
 }
 
 static bool is_timeit_command;
