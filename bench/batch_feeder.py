@@ -78,7 +78,7 @@ class InstantClient:
         elements = [Element(place, "success", 0, job.encode()) for place in range(self._runs.pop(job))]
         fuel = len(elements) * ARRAY_FUEL // RUNS_PER_JOB
         outcome = SimpleNamespace(accepted=SimpleNamespace(fuel_bucket=fuel))
-        return SimpleNamespace(elements=lambda: elements, outcome=outcome, paid_micro=PRICE_MICRO)
+        return SimpleNamespace(read_runs=lambda: elements, outcome=outcome, paid_micro=PRICE_MICRO)
 
     def element_logs(self, job: str) -> list[bytes]:
         return RUNS_PER_JOB * [b""]

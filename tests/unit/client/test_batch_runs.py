@@ -91,7 +91,7 @@ class FakeClient:
             raise errors.TransferTimeout("too few providers have returned")
         outcome = SimpleNamespace(accepted=SimpleNamespace(fuel_bucket=1))
         elements = [Element(0, "success", 0, b"done")]
-        return SimpleNamespace(elements=lambda: elements, outcome=outcome, paid_micro=PRICE_MICRO)
+        return SimpleNamespace(read_runs=lambda: elements, outcome=outcome, paid_micro=PRICE_MICRO)
 
     def element_logs(self, job: str) -> list[bytes]:
         return [b""]
