@@ -8,7 +8,7 @@ from hashlib import sha384
 from pathlib import Path
 
 PACKAGE = Path(__file__).parents[1]
-FOLDERS = ("attestation", "crypto", "enclave", "execute", "files", "language", "model", "mpc", "privacy")
+FOLDERS = ("attestation", "crypto", "enclave", "execute", "files", "guest", "language", "model", "mpc", "privacy")
 """With `__init__.py` and `errors.py`, these packages hold all Quorate code that the enclave and its workers import."""
 
 
