@@ -197,7 +197,7 @@ def require_success(step: Step, result: quorate.Result, printed: Printed) -> Non
     if result.ok:
         return
     if result.status == "no_match":
-        unmatched = result.read_runs()[0].unmatched
+        unmatched = result.elements()[0].unmatched
         if any(remark.kind == "left_out" for remark in printed.remarks):
             raise _describe_unfit(step, unmatched)
         missing = ", ".join(map(locate_here, unmatched))
