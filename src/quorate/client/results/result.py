@@ -257,7 +257,7 @@ class Result:
         return self.read_runs()
 
     def read_runs(self) -> tuple[Element, ...]:
-        """Return the `elements` to a caller that checks their durations itself. For internal use."""
+        """Return the `elements`, even if a container has measured a false duration. For internal use."""
         elements = elements_of(self._any_output(), self._large_source, self.unchecked)
         return tuple(replace(element, cpu_ms=self.outcome.cpu_ms) for element in elements)
 
